@@ -39,9 +39,9 @@ class InFlight(Generic[Q, A]):
         answer = call
         self.requests[answer] = request
         if answer.done():
-            self._note(answer)
+            self._on_request_done(answer)
         else:
-            answer.add_done_callback(self._note)
+            answer.add_done_callback(self._on_request_done)
 
     async def wait(self, seconds: float, *, for_all: bool) -> None:
         """Wait at most `seconds` for a request to end. With `for_all`, wait until all have ended or one has failed."""
@@ -67,7 +67,7 @@ class InFlight(Generic[Q, A]):
         del self.requests[answer]
         self._ended.pop(answer, None)
 
-    def _note(self, answer: asyncio.Future[A]) -> None:
+    def _on_request_done(self, answer: asyncio.Future[A]) -> None:
         failed = answer.cancelled() or answer.exception() is not None
         if answer in self.requests:
             self._ended[answer] = self._clock.monotonic()

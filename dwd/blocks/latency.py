@@ -176,7 +176,7 @@ class Latencies:
         record = self._records.get(device)
         if record is None or record.seconds < SLUGGISH_SECONDS_MIN:
             return False
-        return record.seconds > SLUGGISH_FACTOR * self._look()[0]
+        return record.seconds > SLUGGISH_FACTOR * self._refresh_medians()[0]
 
     def probe(self, device: DeviceId) -> bool:
         """Returns True once each time a slow device is due for a probe."""
@@ -214,7 +214,7 @@ class Latencies:
 
     def read_hedge_seconds(self, device: DeviceId) -> float:
         """Returns the delay before a hedged read: the device's p95, capped relative to the others and bounded."""
-        p95, median_p95 = self._get_record(device).reads.percentile, self._look()[1]
+        p95, median_p95 = self._get_record(device).reads.percentile, self._refresh_medians()[1]
         delay = READ_HEDGE_SECONDS_MAX / 4 if p95 is None else p95
         if median_p95:
             delay = min(delay, READ_HEDGE_OTHERS * median_p95)
@@ -234,7 +234,7 @@ class Latencies:
         record.reads.add(took)
         record.seconds = took if not record.seconds else record.seconds + SMOOTHING * (took - record.seconds)
 
-    def _look(self) -> tuple[float, float]:
+    def _refresh_medians(self) -> tuple[float, float]:
         now = self._clock.monotonic()
         if now - self._medians_at >= TYPICAL_SECONDS:
             self._medians_at = now

@@ -268,7 +268,7 @@ class _BlockRead:
         await self._active.wait(max(0.0, min(deadline, hedge_at) - now), for_all=not self._spare)
         failed = False
         while ended := self._active.ended():
-            failed |= not self._take(*ended)
+            failed |= not self._record_response(*ended)
         if not (failed or self._spare or self._active.requests):
             return
         self._hedged_at = now = self.reader.clock.monotonic()
@@ -278,7 +278,7 @@ class _BlockRead:
             self._spare = True
             self._request_more(deadline, slow=slow)
 
-    def _take(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
+    def _record_response(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
         """Records a response, and returns whether it is usable."""
         error = None if answer.cancelled() else answer.exception()
         if answer.cancelled():

@@ -219,7 +219,7 @@ class _BlockWrite:
         until = min(deadline, slow_at if hedging or on_time else deadline, now + LOOK_SECONDS)
         await self._active.wait(max(0.0, until - now), for_all=on_time)
         while ended := self._active.ended():
-            self._take(*ended, deadline)
+            self._record_response(*ended, deadline)
             hedging = False  # more answers may be right behind this one
         if self._active.requests:
             self._replace_down_devices(deadline)
@@ -238,7 +238,7 @@ class _BlockWrite:
                 if not any(s.index == sent.index for s in self._active.requests.values()):
                     self._replace(sent.index, deadline)
 
-    def _take(self, sent: _Sent, answer: asyncio.Future[None], at: float, deadline: float) -> None:
+    def _record_response(self, sent: _Sent, answer: asyncio.Future[None], at: float, deadline: float) -> None:
         latencies = self.writer.latencies
         if answer.cancelled():
             latencies.gave_up(sent.device)

@@ -73,20 +73,20 @@ class Records(Generic[V]):
         """Returns the record, or None if it does not exist."""
         path = self._folder + name
         answer = await self._meta.read(ListRecords(prefix=path, limit=1), deadline=self._deadline())
-        return next((self._kept(row) for row in answer.records if row.path == path), None)
+        return next((self._decode_record(row) for row in answer.records if row.path == path), None)
 
     async def each(self, prefix: str = "") -> AsyncIterator[Kept[V]]:
         """Yields the records whose names start with `prefix`, in name order."""
         query = ListRecords(prefix=self._folder + prefix)
         async for row in each_row(lambda page: self._meta.read(page, deadline=self._deadline()), query):
-            yield self._kept(row)
+            yield self._decode_record(row)
 
     def known(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
         """Returns the records in the local replica, which may be stale. This needs no quorum and wakes no group.
 
         Use it only for kinds that fit in one page: 1,000 records and 512 KiB.
         """
-        return tuple(map(self._kept, copy.records(self._folder + prefix)))
+        return tuple(map(self._decode_record, copy.records(self._folder + prefix)))
 
     async def put(
         self,
@@ -153,7 +153,7 @@ class Records(Generic[V]):
             raise InvariantViolation(f"the records {self._folder} were opened without a keyring")
         return self._ring
 
-    def _kept(self, row: RecordRow) -> Kept[V]:
+    def _decode_record(self, row: RecordRow) -> Kept[V]:
         name, value = row.path.removeprefix(self._folder), from_json(self._shape, row.body)
         return Kept(name=name, value=value, revision=row.revision, sealed=row.sealed)
 

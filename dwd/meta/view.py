@@ -91,7 +91,7 @@ class ControlView:
         self._watchers: dict[int, tuple[frozenset[Part], Callable[[], None]]] = {}
         self._next_watcher = 0
         self._changed_parts: set[Part] = set()
-        databases.on_changed(self._changed)
+        databases.on_changed(self._on_commit)
 
     def topology(self) -> Topology:
         """Returns the topology, as the same object until it changes."""
@@ -362,7 +362,7 @@ class ControlView:
     def _read(self, work: Callable[[Reader], A]) -> A:
         return self._databases.readers(CONTROL_GROUP).inside(work)
 
-    def _changed(self, parts: frozenset[Part]) -> None:
+    def _on_commit(self, parts: frozenset[Part]) -> None:
         """Invalidates the caches and schedules the watchers. Runs on the group's thread after a commit."""
         for part in parts:
             self._versions[part] += 1

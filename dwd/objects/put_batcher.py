@@ -101,7 +101,7 @@ class PutBatcher:
             owner = Owner(bucket=batch_key.bucket, key=key)
             return await self._blocks.write(data, policy=batch_key.policy, owner=owner, deadline=deadline)
         finally:
-            self._written(batch_key)
+            self._on_batch_written(batch_key)
 
     def give_up(self, seat: BatchEntry) -> None:
         """Notes that no command will ever refer to the entry. Giving up the last one discards the block."""
@@ -118,7 +118,7 @@ class PutBatcher:
         batch.puts.append(put)
         batch.length += len(put.data)
 
-    def _written(self, batch_key: BatchKey) -> None:
+    def _on_batch_written(self, batch_key: BatchKey) -> None:
         self._writing[batch_key] -= 1
         if not self._writing[batch_key]:
             del self._writing[batch_key]
@@ -144,7 +144,7 @@ class PutBatcher:
             return
         self._writing[batch_key] += 1
         task.add_done_callback(lambda _: _release_unbatched(puts))
-        task.add_done_callback(lambda _: self._written(batch_key))
+        task.add_done_callback(lambda _: self._on_batch_written(batch_key))
 
     async def _write_bundle(self, batch_key: BatchKey, puts: list[_Put]) -> None:
         data, owner = b"".join([put.data for put in puts]), Owner(bucket=batch_key.bucket, key=puts[0].key)

@@ -146,12 +146,12 @@ class Quotas:
                 waiting.reschedule(None)
                 began = self._clock.monotonic()
                 if began >= cached.until:
-                    await self._look(cached, holder, name, min(deadline, began + LOOK_SECONDS))
+                    await self._refresh_usage(cached, holder, name, min(deadline, began + LOOK_SECONDS))
                     now = self._clock.monotonic()
                     cached.until = now + max(FRESH_SECONDS, REST_SHARE * (now - began))
         return cached
 
-    async def _look(self, known: _CachedUsage, holder: Holder, name: str, deadline: float) -> None:
+    async def _refresh_usage(self, known: _CachedUsage, holder: Holder, name: str, deadline: float) -> None:
         """Queries all shards concurrently. A shard that fails keeps its previous usage."""
 
         async def read_shard_usage(group: GroupId, names: Sequence[str]) -> dict[str, Usage]:

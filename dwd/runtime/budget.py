@@ -77,9 +77,9 @@ class _Lender:
     def _schedule(self, when: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._fires_at = asyncio.get_running_loop().call_at(when, self._look), when
+        self._timer, self._fires_at = asyncio.get_running_loop().call_at(when, self._lend_due_leases), when
 
-    def _look(self) -> None:
+    def _lend_due_leases(self) -> None:
         now = max(self._fires_at, asyncio.get_running_loop().time())
         self._timer, self._fires_at = None, math.inf
         for lease in [lease for lease, due in self.due.items() if due <= now]:

@@ -117,16 +117,16 @@ class UndoLog:
             return self._files[key]
 
     def created(self, path: Path) -> None:
-        self._note(_NameUndo(directories=(str(path.parent),), created=str(path)))
+        self._record_undo(_NameUndo(directories=(str(path.parent),), created=str(path)))
 
     def removing(self, path: Path) -> None:
         """Call before `path` is removed."""
-        self._note(_NameUndo(directories=(str(path.parent),), saved=self._save(path), restore_to=str(path)))
+        self._record_undo(_NameUndo(directories=(str(path.parent),), saved=self._save(path), restore_to=str(path)))
 
     def renaming(self, source: Path, target: Path) -> None:
         """Call before `source` becomes `target`."""
         saved = self._save(target) if target.exists() else ""
-        self._note(
+        self._record_undo(
             _NameUndo(
                 directories=tuple(sorted({str(source.parent), str(target.parent)})),
                 moved_from=str(source),
@@ -171,7 +171,7 @@ class UndoLog:
             _ = shutil.copyfile(path, saved)
         return str(saved)
 
-    def _note(self, undo: _NameUndo) -> None:
+    def _record_undo(self, undo: _NameUndo) -> None:
         with self._lock:
             self._names.append(undo)
             with (self._directory / _NAMES).open("a") as file:

@@ -185,13 +185,17 @@ class WorkerRunner:
                 self._failing.discard(run.worker.name)
             match progress:
                 case None:
-                    await self._rest(run, WorkerState.BACKING_OFF, self._backoff_seconds(run.failures_in_row))
+                    await self._sleep_until_woken(
+                        run, WorkerState.BACKING_OFF, self._backoff_seconds(run.failures_in_row)
+                    )
                 case Progress.BUSY:
-                    await self._rest(run, WorkerState.RESTING, run.pacer.pause_after(seconds))
+                    await self._sleep_until_woken(run, WorkerState.RESTING, run.pacer.pause_after(seconds))
                 case Progress.THROTTLED:
-                    await self._rest(run, WorkerState.THROTTLED, THROTTLED_SECONDS * self._rng.uniform(0.5, 1.5))
+                    await self._sleep_until_woken(
+                        run, WorkerState.THROTTLED, THROTTLED_SECONDS * self._rng.uniform(0.5, 1.5)
+                    )
                 case Progress.IDLE:
-                    await self._rest(run, WorkerState.IDLE, run.worker.idle_seconds)
+                    await self._sleep_until_woken(run, WorkerState.IDLE, run.worker.idle_seconds)
 
     async def _work_once(self, run: _Run) -> Progress | None:
         """Calls `work` once. Returns None if it failed."""
@@ -229,7 +233,7 @@ class WorkerRunner:
             run.signal.clear()
             await run.signal.wait()
 
-    async def _rest(self, run: _Run, state: WorkerState, seconds: float) -> None:
+    async def _sleep_until_woken(self, run: _Run, state: WorkerState, seconds: float) -> None:
         """Sleeps for `seconds`, or until the worker is paused, or woken while idle. Always yields to the loop."""
         run.state = state
         until = quiet_until = self._compute_wake_time(state, seconds)

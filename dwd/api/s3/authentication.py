@@ -73,7 +73,7 @@ class Authenticator:
         return Identity(
             caller=_attach_facts(
                 credential.caller,
-                _facts(
+                _build_facts(
                     head,
                     sender,
                     now_ms,
@@ -91,7 +91,10 @@ class Authenticator:
         """Runs the middleware's checks and returns an anonymous identity."""
         await self._middleware.screen(request)
         caller = Caller(
-            user="", access_key="", admin=False, facts=_facts(head, sender, self._clock.unix_ms(), self._own_region)
+            user="",
+            access_key="",
+            admin=False,
+            facts=_build_facts(head, sender, self._clock.unix_ms(), self._own_region),
         )
         return Identity(caller=caller, payload=head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD), signing=None)
 
@@ -133,7 +136,7 @@ class Authenticator:
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_query(head, claim, credential.secret, host_bucket=host_bucket)
         _record_caller(request, credential, presigned=True)
-        facts = _facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
+        facts = _build_facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_attach_facts(credential.caller, facts), payload=claim.payload, signing=None)
 
     def _allow_version_2(self, request: Request) -> None:
@@ -178,7 +181,7 @@ def _attach_facts(caller: Caller, facts: RequestFacts) -> Caller:
     )
 
 
-def _facts(
+def _build_facts(
     head: RequestHead,
     sender: Sender,
     now_ms: int,

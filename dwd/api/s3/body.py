@@ -175,7 +175,7 @@ class UploadBody:
                     break
                 lease = await self._reserve(room) if is_fast else None
                 try:
-                    yield await self._take(room if lease else min(room, self._waiting.size))
+                    yield await self._read_piece(room if lease else min(room, self._waiting.size))
                 finally:
                     if lease:
                         lease.give()
@@ -241,7 +241,7 @@ class UploadBody:
             return self._filling.take_now(room, line=self)
         return await self._filling.take(room, deadline=self._filling.soon(self._seconds_for(room)), line=self)
 
-    async def _take(self, size: int) -> memoryview:
+    async def _read_piece(self, size: int) -> memoryview:
         """Returns the next `size` bytes and starts to verify them. Returns fewer if the client slows down or ends."""
         block = _Block(size, signed=self._signed)
         try:

@@ -147,7 +147,7 @@ class S3Server:
             header_line_bytes_max=options.header_line_bytes_max,
             header_lines_max=options.header_lines_max,
         )
-        self._http = HttpServer(self._serve, self._reject_malformed, limits)
+        self._http = HttpServer(self._serve_request, self._reject_malformed, limits)
         listener = Listener(
             self._limiter,
             self._http.protocol,
@@ -175,7 +175,7 @@ class S3Server:
         self._unwatch()
         self._executor.shutdown(wait=False, cancel_futures=True)
 
-    async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
+    async def _serve_request(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
         headers, sender, proxies = joined_headers(request), sender_of(request), self._options.proxies
         client = sender if proxies is None else proxies.client_of(sender, headers)
@@ -194,7 +194,7 @@ class S3Server:
             elif self.queue.applies(self.requests.working) and self.admission() is Admission.OPEN:
                 reply = await self._queue_and_reply(ticket, headers, body)
             else:
-                reply = await self._reply(request, headers, body, record)
+                reply = await self._build_reply(request, headers, body, record)
             if "origin" in headers:
                 reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
             keep_alive = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
@@ -220,22 +220,22 @@ class S3Server:
         async with self.queue.turn("large" if ticket.transfers else request.method) as ticket.turn:
             if request.transport is None:  # the client gave up, and may have sent something newer since
                 return self._refuse(_shed(record), request.raw_path, record)
-            return await self._reply(request, headers, body, record)
+            return await self._build_reply(request, headers, body, record)
 
-    async def _reply(
+    async def _build_reply(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
     ) -> Reply:
         try:
-            self._admit(request, headers)
+            self._require_in_service(request, headers)
             _check_size(request, self._options)
-            return await self._handle(request.raw_path, headers, body, record)
+            return await self._route_request(request.raw_path, headers, body, record)
         except DwError as error:
             return self._refuse(error, request.raw_path, record)
         except Exception as error:  # noqa: BLE001  # whatever it is, this client gets an answer and others go on
             telemetry.failed(record.request_id, error)
             return self._refuse(DwError("gateway.failed", "internal error"), request.raw_path, record)
 
-    def _admit(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
+    def _require_in_service(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
         is_closed = self.admission() is Admission.CLOSED
         if is_closed and not is_minio_endpoint(request.method, request.raw_path, headers, self._options):
             raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
@@ -243,11 +243,13 @@ class S3Server:
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         """Executes a request forwarded by a worker process or another region, which then sends and logs the reply."""
         try:
-            return await self._handle(target, headers, body, record)
+            return await self._route_request(target, headers, body, record)
         except DwError as error:
             return self._refuse(error, target, record)
 
-    async def _handle(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+    async def _route_request(
+        self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
+    ) -> Reply:
         if is_minio_endpoint(record.method, target, headers, self._options):
             record.operation = ENDPOINT_OPERATION
             if self._main_server is not None:
@@ -272,10 +274,10 @@ class S3Server:
             if identity is None or self._main_server.suspects(request):
                 return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         return await run_request(
-            self._middleware, request, self._execute(head, operation, body, record, request, identity)
+            self._middleware, request, self._run_operation(head, operation, body, record, request, identity)
         )
 
-    async def _execute(
+    async def _run_operation(
         self,
         head: RequestHead,
         operation: Operation,

@@ -47,12 +47,12 @@ def edit_notes(notes: Notes, changes: Mapping[str, str | None], dot: Stamp) -> N
     """Returns the notes after an edit that sets these names. None removes a name."""
     unchanged = [note for note in notes.kept if note.name not in changes]
     new = [Note(name=name, dot=dot, value=value) for name, value in changes.items() if value is not None]
-    return _notes([*unchanged, *new], (*notes.seen, dot))
+    return _build_notes([*unchanged, *new], (*notes.seen, dot))
 
 
 def merge_notes(one: Notes, other: Notes) -> Notes:
     """Returns all notes but those that one side has seen and removed."""
-    return _notes(_surviving(one, other) | _surviving(other, one), (*one.seen, *other.seen))
+    return _build_notes(_select_surviving(one, other) | _select_surviving(other, one), (*one.seen, *other.seen))
 
 
 def notes_to_json(notes: Notes) -> list[Any]:
@@ -66,10 +66,10 @@ def notes_from_json(form: list[Any]) -> Notes:
     return Notes(kept=tuple(Note(name=name, dot=dot, value=value) for name, dot, value in kept), seen=tuple(seen))
 
 
-def _surviving(own: Notes, other: Notes) -> set[Note]:
+def _select_surviving(own: Notes, other: Notes) -> set[Note]:
     shared = set(other.kept)
     return {note for note in own.kept if note in shared or not covers(other.seen, note.dot)}
 
 
-def _notes(kept: Iterable[Note], seen: Iterable[Stamp]) -> Notes:
+def _build_notes(kept: Iterable[Note], seen: Iterable[Stamp]) -> Notes:
     return Notes(kept=tuple(sorted(kept)), seen=vector_of(seen))

@@ -24,10 +24,10 @@ def guarded_csv(records: str) -> str:
     Numbers and a lone dash stay, unless quotes mark them as text. A cell with a semicolon or a tab is quoted, because
     some spreadsheets split there too.
     """
-    return _FIELDS.sub(_guarded, records)
+    return _FIELDS.sub(_escape_field, records)
 
 
-def _guarded(found: re.Match[str]) -> str:
+def _escape_field(found: re.Match[str]) -> str:
     harmless, field, quoted = found[1], found[2], found[3] is not None
     cell = found[3] if quoted else field
     if _FORMULA.match(cell) and not _NUMBER.fullmatch(field):

@@ -158,7 +158,7 @@ class Device:
         """Writes the fragments durably. Raises NoSpace, Conflict blocks.layout_fenced, Busy or StorageFailed."""
         size = sum(len(f.content) for f in fragments)
         async with self._writing.holding(size, deadline=self._writing.soon(CALL_SECONDS)):
-            volumes = self._written()
+            volumes = self._writable()
             await self._require_space(repair=all(f.repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
             self._repaired.update(f.key for f in fragments if f.repair and len(self._repaired) < REPAIRED_MAX)
@@ -192,10 +192,10 @@ class Device:
         )
 
     async def delete(self, keys: Sequence[FragmentKey]) -> None:
-        await self._run_append(self._written().delete(keys))
+        await self._run_append(self._writable().delete(keys))
 
     async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
-        await self._run_append(self._written().delete_copies([(copy.key, copy.copy) for copy in copies]))
+        await self._run_append(self._writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
 
     async def delete_leftovers(self, keys: Sequence[FragmentKey]) -> None:
         """Deletes the fragments that repair did not write. After REPAIRED_MAX repairs that is unknown, so nothing is
@@ -233,7 +233,7 @@ class Device:
 
     async def _measure(self) -> None:
         if self.serves:
-            await self._look()
+            await self._check_health()
             volumes = self.volumes
             if self.state is DeviceState.OPEN and not volumes.maintenance.locked():  # else the figures are a bit old
                 with contextlib.suppress(DwError):  # the index cannot grow on a full disk
@@ -246,7 +246,7 @@ class Device:
         if self.serves:
             self._looked_at = float("-inf")
             with contextlib.suppress(DwError):
-                await self._look()
+                await self._check_health()
         elif self.poisoned and self.state is DeviceState.FAILED and self._volumes is not None:
             with contextlib.suppress(DwError):
                 if await self.run(lambda: refuses_writes(self.files, self.path)):
@@ -306,7 +306,7 @@ class Device:
         if volumes is not None:
             await volumes.close()
 
-    def _written(self) -> Volumes:
+    def _writable(self) -> Volumes:
         if self.state is DeviceState.READ_ONLY:
             raise StorageFailed("blocks.device_read_only", f"device {hex_id(self.id)} is read-only: {self.reason}")
         return self.volumes
@@ -326,16 +326,16 @@ class Device:
             self.active -= 1
 
     async def _require_space(self, *, repair: bool) -> None:
-        await self._look()
+        await self._check_health()
         self.space.require(repair=repair)
 
     async def sparse_below(self) -> float:
         """Returns the share of live data below which a volume is worth compacting now."""
         with contextlib.suppress(DwError):
-            await self._look()
+            await self._check_health()
         return live_share_min(self.space.available, self.space.reserve)
 
-    async def _look(self) -> None:
+    async def _check_health(self) -> None:
         """Checks free space, marker and writability, unless recently done. Raises StorageFailed if the device fails."""
         now, before = self._clock.monotonic(), self._looked_at
         if now - before < LOOK_SECONDS:

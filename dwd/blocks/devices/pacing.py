@@ -79,12 +79,12 @@ class DevicePacer:
         """Waits until repair may transfer `size` bytes. Callers queue in order, so large requests do not starve."""
         bucket = self._urgent if urgent else self._bucket
         async with self._locks[urgent]:
-            self._look()
+            self._adjust_rate()
             while pause := bucket.take(size):
                 await asyncio.sleep(min(pause, LOOK_SECONDS))
-                self._look()
+                self._adjust_rate()
 
-    def _look(self) -> None:
+    def _adjust_rate(self) -> None:
         """Adjusts the rate from client latency and event loop lag, or applies the fixed rate."""
         now = self._clock.monotonic()
         if now - self._looked_at < LOOK_SECONDS and self._pacing.fixed is None:

@@ -99,7 +99,7 @@ class DeviceScrub:
         piece = await volumes.run(lambda: _read(volumes, current))
         if self.state.current.number != current.number:  # an operator ordered a new pass meanwhile
             return piece.size
-        self._note(piece, self.state.current, volumes.index.live_bytes, self._clock.monotonic() - began)
+        self._record_progress(piece, self.state.current, volumes.index.live_bytes, self._clock.monotonic() - began)
         for key, error in piece.bad:
             reported = self.device.unreadable(key, error) if isinstance(error, StorageFailed) else error
             self._bad_fragments.add(self.device.id, key, f"scrub:{reported.code}")
@@ -113,7 +113,7 @@ class DeviceScrub:
             await self.save()
         return piece.size
 
-    def _note(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
+    def _record_progress(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
         """Adds a piece to the pass. The total follows `live_bytes`, so a pass speeds up as the device fills."""
         done = current.done_bytes + piece.size
         self.state = replace(

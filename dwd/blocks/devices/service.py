@@ -80,7 +80,7 @@ class LocalFragments:
         device = self._device(fragment.device)
         async with (
             self._throttle(device.id, fragment.purpose, len(fragment.content), deadline),
-            self._until(deadline),
+            self._enforce_deadline(deadline),
         ):
             await self._write(device, (fragment,))
 
@@ -103,7 +103,7 @@ class LocalFragments:
     async def _append(self, device: Device, fragments: Sequence[PutFragment], deadline: float) -> DwError | None:
         """Writes the fragments durably. Returns the error instead of raising it, or None on success."""
         try:
-            async with self._until(deadline):
+            async with self._enforce_deadline(deadline):
                 await self._write(device, fragments)
         except DwError as error:
             return error
@@ -153,7 +153,7 @@ class LocalFragments:
         async with (
             self._throttle(device, purpose, size, deadline),
             budget.holding(size, deadline=deadline, line=device),
-            self._until(deadline),
+            self._enforce_deadline(deadline),
         ):
             began = self._clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
@@ -164,19 +164,19 @@ class LocalFragments:
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._check_count(len(keys))
         target = self._device(device)
-        async with self._until(deadline):
+        async with self._enforce_deadline(deadline):
             await target.delete(keys)
 
     async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
         self._check_count(len(copies))
         target = self._device(device)
-        async with self._until(deadline):
+        async with self._enforce_deadline(deadline):
             await target.delete_copies(copies)
 
     async def delete_leftovers(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._check_count(len(keys))
         target = self._device(device)
-        async with self._until(deadline):
+        async with self._enforce_deadline(deadline):
             await target.delete_leftovers(keys)
 
     async def held(
@@ -184,18 +184,20 @@ class LocalFragments:
     ) -> tuple[HeldFragment, ...]:
         self._check_count(len(blocks))
         target = self._device(device)
-        async with self._until(deadline):
+        async with self._enforce_deadline(deadline):
             fragments = await target.held(blocks, verify=False)
-        return tuple([await self._verified(target, held, deadline) for held in fragments]) if verify else fragments
+        return (
+            tuple([await self._verify_fragment(target, held, deadline) for held in fragments]) if verify else fragments
+        )
 
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
         """Implements `dwd.blocks.devices.purges.Purging`."""
-        async with self._until(deadline):
+        async with self._enforce_deadline(deadline):
             return self.purges.order(self._device(device), order, buckets)
 
-    async def _verified(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
+    async def _verify_fragment(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
         size = min(held.length, BLOCK_BYTES)
-        async with self.background.holding(size, deadline=deadline, line=device.id), self._until(deadline):
+        async with self.background.holding(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
             return await verified(held, device.get)
 
     @asynccontextmanager
@@ -226,7 +228,7 @@ class LocalFragments:
         """Throttles a repair operation, or records a client operation's latency as feedback for the throttle."""
         pacer = self.pacing.of(device)
         if purpose is not Purpose.CLIENT:
-            async with self._until(deadline):
+            async with self._enforce_deadline(deadline):
                 await pacer.admit(size, urgent=purpose is Purpose.URGENT)
             yield
             return
@@ -237,7 +239,7 @@ class LocalFragments:
             pacer.client_waited(self._clock.monotonic() - began)
 
     @asynccontextmanager
-    async def _until(self, deadline: float) -> AsyncIterator[None]:
+    async def _enforce_deadline(self, deadline: float) -> AsyncIterator[None]:
         left = deadline - self._clock.monotonic()
         if left <= 0:
             raise DeadlineExceeded("blocks.deadline", "deadline exceeded before the device was contacted")

@@ -148,7 +148,9 @@ class BundleRewriter:
         """
         old, owner = bundle.owned.stored, Owner(bucket=bucket.name, key=bundle.owned.key)
         until = self._clock.monotonic() + BLOCK_COPY_SECONDS_MAX
-        data = b"".join(await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._soon()))
+        data = b"".join(
+            await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=self._new_deadline())
+        )
         leaving: list[Sequence[OwnedMember]] = [(member,) for member in bundle.members if member.storage_class]
         for members in leaving or [bundle.members]:
             keeps_key = bundle.claimed or self._meta.view.group_of(bucket.name, members[0].key) != group
@@ -169,7 +171,9 @@ class BundleRewriter:
         live_data = b"".join([cut_member(data, member) for member in members])
         policy = policy_of(bucket, self._meta.view.topology())
         try:
-            new = await self._store.write(live_data, policy=policy, owner=owner, deadline=min(until, self._soon()))
+            new = await self._store.write(
+                live_data, policy=policy, owner=owner, deadline=min(until, self._new_deadline())
+            )
         except DwError:
             self.unwritable.add(bucket.name)
             raise
@@ -187,7 +191,7 @@ class BundleRewriter:
         if self._meta.version(group) >= ERASURE_VERSION:
             command = replace(command, source=source.name)
         try:
-            _MOVED.add((await self._meta.shard(group, command, deadline=self._soon())).count)
+            _MOVED.add((await self._meta.shard(group, command, deadline=self._new_deadline())).count)
         except (OutcomeUnknown, InvariantViolation):
             raise
         except DwError as error:
@@ -195,7 +199,7 @@ class BundleRewriter:
             if not isinstance(error, (NotFound, Conflict)):
                 raise
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + STEP_SECONDS
 
 

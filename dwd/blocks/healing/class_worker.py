@@ -76,7 +76,7 @@ class ClassWorker:
         for group in groups:
             if not self._idle_groups.holds(group, self._catalogue.position(group), self._clock.monotonic()):
                 try:
-                    busy |= await self._page(group)
+                    busy |= await self._process_page(group)
                 except DwError as error:
                     errors.append(error)
         if not busy:
@@ -85,13 +85,13 @@ class ClassWorker:
             raise errors[0]
         return Progress.BUSY if busy else Progress.IDLE
 
-    async def _page(self, group: GroupId) -> bool:
+    async def _process_page(self, group: GroupId) -> bool:
         """Handles the next due blocks and returns whether to run again soon. Unreadable blocks stay due. Re-encoded
         ones are settled in the next run, which checks their class again.
         """
         position, after = self._catalogue.position(group), self._after.get(group, FROM_THE_START)
         query = DueBlocks(after=after, limit=max(PAGE, 2 * self._small.size))
-        page = await self._meta.read_group(group, query, deadline=self._soon(CALL_SECONDS))
+        page = await self._meta.read_group(group, query, deadline=self._new_deadline(CALL_SECONDS))
         if not page.blocks and after == FROM_THE_START:
             self._idle_groups.note(group, position)
             return False
@@ -102,7 +102,7 @@ class ClassWorker:
             raise result.failure
         for storage_class, blocks in result.settled.items():
             command = SettleBlocks(blocks=tuple(blocks), storage_class=storage_class)
-            await self._meta.shard(group, command, deadline=self._soon(CALL_SECONDS))
+            await self._meta.shard(group, command, deadline=self._new_deadline(CALL_SECONDS))
         if not page.more:
             self._after.pop(group, None)
         if result.away is not None and not result.has_reencoded:
@@ -129,7 +129,7 @@ class ClassWorker:
     async def _handle(self, group: GroupId, result: _PageResult, owned: OwnedBlock) -> None:
         try:
             await self._meta.freshness.ensure()  # stale settings could send blocks to the wrong tier
-            if (effective := self._effective(owned)) is None:
+            if (effective := self._find_target_profile(owned)) is None:
                 return
             scheme, wanted = effective
             if owned.stored.profile == scheme.scheme:
@@ -153,7 +153,7 @@ class ClassWorker:
         self._small.reset()
         self._large.reset()
 
-    def _effective(self, owned: OwnedBlock) -> tuple[Profile, str] | None:
+    def _find_target_profile(self, owned: OwnedBlock) -> tuple[Profile, str] | None:
         """Returns the block's `target_profile`, or None if its bucket is not known here yet or is being deleted."""
         bucket = self._meta.view.bucket(owned.bucket)
         topology = self._meta.view.topology()
@@ -165,13 +165,15 @@ class ClassWorker:
             result = await self._reencoder.reencode(
                 owned,
                 scheme,
-                lambda old, new: self._catalogue.replace_block(group, old, new, deadline=self._soon(BLOCK_SECONDS)),
+                lambda old, new: self._catalogue.replace_block(
+                    group, old, new, deadline=self._new_deadline(BLOCK_SECONDS)
+                ),
                 wanted=wanted,
-                deadline=self._soon(BLOCK_SECONDS),
+                deadline=self._new_deadline(BLOCK_SECONDS),
             )
         except Corrupt:
             return False  # reads have reported it; repair comes first
         return result is ReencodeResult.STORED
 
-    def _soon(self, seconds: float) -> float:
+    def _new_deadline(self, seconds: float) -> float:
         return self._clock.monotonic() + seconds

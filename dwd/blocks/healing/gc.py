@@ -123,12 +123,12 @@ class GcWorker:
         self._passes = {group: stamps for group, stamps in self._passes.items() if group in self._after}
         for group in groups:
             if self._after[group] != FROM_THE_START or now >= self._rests_until.get(group, now):
-                busy |= await self._page(group)
+                busy |= await self._collect_page(group)
         if not busy:
             self._rests_until.clear()
         return Progress.BUSY if busy else Progress.IDLE
 
-    async def _page(self, group: GroupId) -> bool:
+    async def _collect_page(self, group: GroupId) -> bool:
         now, position = self._clock.monotonic(), self._catalogue.position(group)
         if self._idle_groups.holds(group, position, now):
             return False

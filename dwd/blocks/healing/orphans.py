@@ -202,14 +202,14 @@ class OrphanWorker:
         whole = await self._find_complete(list(strays.values()))
         garbage = [copy for copy, row in unreferenced.items() if row is None or (copy in strays and row.block in whole)]
         if garbage:
-            await device.delete_copies(garbage, deadline=self._soon())
+            await device.delete_copies(garbage, deadline=self._new_deadline())
             _REMOVED.add(len(garbage))
             _log.info("orphans removed", device=hex_id(device.id), count=len(garbage))
 
     async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
         """Returns the shards' times, or the uptime if the `BlockOwner` was written for release 1.2."""
         has_times = hasattr(self._owner, "read_times")
-        times = await self._owner.read_times(owners, deadline=self._soon()) if has_times else None
+        times = await self._owner.read_times(owners, deadline=self._new_deadline()) if has_times else None
         return times or [int(self._clock.monotonic() * 1000)]
 
     async def _read_page(
@@ -223,7 +223,7 @@ class OrphanWorker:
     ) -> dict[CopyKey, StoredBlock | None]:
         """Returns the device's unreferenced copies, each with its block's row if there is one."""
         blocks = {copy.key.block: owner for copy, owner in owners.items()}
-        rows = await self._owner.rows(tuple(blocks.items()), deadline=self._soon()) if blocks else {}
+        rows = await self._owner.rows(tuple(blocks.items()), deadline=self._new_deadline()) if blocks else {}
         with_rows = ((copy, rows.get(copy.key.block)) for copy in owners)
         return {copy: row for copy, row in with_rows if row is None or not self._is_referenced(device, copy.key, row)}
 
@@ -251,7 +251,7 @@ class OrphanWorker:
         degraded = {key.block for device, keys in expected.items() for key in keys - present.get(device, set())}
         return {row.block for row in rows if not row.missing} - degraded
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + OWNER_SECONDS
 
 

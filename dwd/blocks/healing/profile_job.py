@@ -114,14 +114,14 @@ class ProfileKind:
         before, after = choice_on(present, layout, topology), validate(policy, domains, tier)
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
-            total += (await self._meta.read_group(group, GetCounts(), deadline=self._soon())).blocks
+            total += (await self._meta.read_group(group, GetCounts(), deadline=self._new_deadline())).blocks
         holdings = await self._read_holdings(row.name)
         # The lines are part of the plan's hash, so the effect of an outage is an estimate.
         now = min((parse_scheme(held.profile).parity for held in holdings), default=before.profile.losses_survived)
         afterwards = (after.meanwhile or after.profile).losses_survived
         if holdings and not convert:
             afterwards = min(afterwards, now)
-        estimates = [await self._held(row.name, total)] if convert else []
+        estimates = [await self._describe_usage(row.name, total)] if convert else []
         if (tolerated := count_tolerated_failures(holdings, self._topology)) is not None and tolerated < now:
             estimates.append(f"until they are repaired, some blocks tolerate {counted(tolerated, 'more failure')}")
         return JobPlan(
@@ -219,16 +219,16 @@ class ProfileKind:
             more = True
             while more:
                 policy = await self._require_policy(job)
-                page, ahead, more = await self._page(job, walk)
+                page, ahead, more = await self._read_page(job, walk)
                 walk = await self._convert(job, ahead, page, policy)
                 done = min(walk.walked, job.plan.total) if not walk.passes else job.plan.total
                 await job.report(done=done, cursor=walk.encode())
         return walk
 
-    async def _page(self, job: RunningJob, walk: Walk) -> tuple[tuple[OwnedBlock, ...], Walk, bool]:
+    async def _read_page(self, job: RunningJob, walk: Walk) -> tuple[tuple[OwnedBlock, ...], Walk, bool]:
         after = BlockId(bytes.fromhex(walk.after)) if walk.after else FROM_THE_START
         query = BucketBlocks(bucket=job.arguments["bucket"], after=after, scan=SCAN_ROWS)
-        answer = await self._meta.read_group(GroupId(walk.group), query, deadline=self._soon())
+        answer = await self._meta.read_group(GroupId(walk.group), query, deadline=self._new_deadline())
         moved = replace(walk, after=answer.next_after.hex(), walked=walk.walked + answer.scanned)
         return answer.blocks, moved, answer.more
 
@@ -303,7 +303,7 @@ class ProfileKind:
 
     async def _bucket(self, name: str) -> BucketRow:
         """Reads the bucket from the control group. Raises NotFound, or Conflict while it is being deleted."""
-        row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
+        row = (await self._meta.read(GetBucket(name=name), deadline=self._new_deadline())).bucket
         if row is None:
             raise NotFound("objects.no_such_bucket", f"bucket {name[:64]!r} not found")
         if row.state is not BucketState.ACTIVE:
@@ -313,17 +313,19 @@ class ProfileKind:
     async def _read_holdings(self, bucket: str) -> list[Holding]:
         holdings: list[Holding] = []
         for group in self._meta.holders(bucket):
-            holdings += (await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=self._soon())).holdings
+            holdings += (
+                await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=self._new_deadline())
+            ).holdings
         return [held for held in holdings if not is_remote_tier(held.profile)]
 
-    async def _held(self, bucket: str, rows: int) -> str:
+    async def _describe_usage(self, bucket: str, rows: int) -> str:
         objects = stored = 0
-        async for held in usage(self._meta, [bucket], deadline=self._soon()):
+        async for held in usage(self._meta, [bucket], deadline=self._new_deadline()):
             objects, stored = objects + held.objects, stored + held.stored
         to_scan = counted(rows, "block row", commas=True)
         return f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
 
 

@@ -94,7 +94,7 @@ class Rebuilder:
         """
         now = self._clock.monotonic()
         run = _Run(
-            layout=self._checked(order),
+            layout=self._validate_order(order),
             purpose=Purpose.URGENT if order.urgent else Purpose.REPAIR,
             deadline=now + WRITE_SHARE * (deadline - now),
         )
@@ -117,7 +117,7 @@ class Rebuilder:
         await self._verify(begun, deadline)
         return RebuildReport(blocks=tuple(report for _, report in begun))
 
-    def _checked(self, order: RebuildOrder) -> Layout:
+    def _validate_order(self, order: RebuildOrder) -> Layout:
         """Validates the order and returns its layout."""
         if len(order.blocks) > ORDER_BLOCKS_MAX or not all(map(_is_well_formed, order.blocks)):
             raise InvalidArgument(

@@ -254,7 +254,7 @@ class Repairer:
             else:
                 degraded = new.not_as_wanted or not work.world.dead.isdisjoint(work.places.values())
                 work.account.outcome = Outcome.WAITING if degraded else Outcome.WHOLE
-        old_copies = await self._left(changed, batch.deadline)
+        old_copies = await self._find_replaced_copies(changed, batch.deadline)
         errors = await update_rows(self._catalogue, batch.group, updates, deadline=batch.deadline)
         swapped: set[BlockId] = set()
         deleted: dict[DeviceId, list[FragmentKey]] = {}
@@ -341,7 +341,9 @@ class Repairer:
                     final[index] = chosen
                     make.append(index)
 
-    async def _left(self, changed: Sequence[tuple[_Work, _Plan]], deadline: float) -> dict[DeviceId, list[CopyKey]]:
+    async def _find_replaced_copies(
+        self, changed: Sequence[tuple[_Work, _Plan]], deadline: float
+    ) -> dict[DeviceId, list[CopyKey]]:
         """Returns the copies that the new rows will no longer reference. It must run before the rows change."""
         leaving: dict[DeviceId, list[tuple[BlockId, int]]] = {}
         for work, plan in changed:

@@ -169,7 +169,7 @@ class RepairWorker:
         self.healed.failures += 1
         _REPAIRS.add(1, cause=item.cause.value, outcome=Outcome.FAILED.value)
         _log.warning("block repair failed", block=item.block.hex(), cause=item.cause.value, error=str(error))
-        self._note(
+        self._log_repair(
             item, RepairResult(), began, RepairState.FAILED, f"{error.code}: {error.message}", deferred.tries + 1
         )
 
@@ -183,7 +183,7 @@ class RepairWorker:
         if result.outcome in {Outcome.WAITING, Outcome.BETTER}:
             deferred = self._queue.park(item, "blocks.waiting", AWAY)
             if result.outcome is Outcome.WAITING:
-                self._note(item, result, began, RepairState.PARKED, AWAY, deferred.tries + 1)
+                self._log_repair(item, result, began, RepairState.PARKED, AWAY, deferred.tries + 1)
                 return
         else:
             _ = self._queue.parked.pop(item.block, None)
@@ -191,11 +191,11 @@ class RepairWorker:
             self.healed.recent.append((self._clock.monotonic(), result.written_bytes))
             self.healed.blocks += result.outcome is Outcome.WHOLE
             self.healed.untold[item.cause, item.group] += result.outcome is Outcome.WHOLE
-            self._note(item, result, began, RepairState.DONE, result.outcome.value, 0)
+            self._log_repair(item, result, began, RepairState.DONE, result.outcome.value, 0)
         if result.outcome is Outcome.WHOLE:
             self._walker.healed(item.group, owned)
 
-    def _note(
+    def _log_repair(
         self, item: Item, account: RepairResult, began: float, state: RepairState, reason: str, tries: int
     ) -> None:
         now = self._clock.unix_ms()

@@ -126,7 +126,7 @@ class Walker:
         total = Protection(is_recounting=bool(self._shards and self.uncounted()))
         if not self._shards:
             return total
-        world, domains = self._world(), layout_domains(self._topology.layout())
+        world, domains = self._read_cluster_state(), layout_domains(self._topology.layout())
         for group in self._catalogue.groups():
             stored, walk = self._get_inventory(group), self._get_counted(group)
             total.single_copy_blocks += stored.schemes[parse_scheme("none")]
@@ -146,7 +146,7 @@ class Walker:
 
     def survival(self, bucket: str) -> list[Survival]:
         """Returns the failure tolerance of the bucket's blocks in each shard that this node leads."""
-        world, now = self._world(), self._clock.monotonic()
+        world, now = self._read_cluster_state(), self._clock.monotonic()
         reports = []
         for group in self._catalogue.groups():
             walk = self._get_counted(group)
@@ -187,7 +187,7 @@ class Walker:
 
     def verdict(self, row: StoredBlock) -> BlockNeeds | None:
         """Returns the block's current repair needs, or None if this node does not know its layout."""
-        return self._scanner.assess(row, self._world())
+        return self._scanner.assess(row, self._read_cluster_state())
 
     @property
     def quiet_seconds(self) -> float:
@@ -198,7 +198,7 @@ class Walker:
         return self._presence.seconds_to_retry()
 
     async def work(self) -> Progress:
-        world, groups = self._world(), self._catalogue.groups()
+        world, groups = self._read_cluster_state(), self._catalogue.groups()
         self._retain_shards(groups)
         self._retry_deferred(world)
         _ = self._queue.due()
@@ -333,7 +333,7 @@ class Walker:
         groups = self._catalogue.groups() if self._shards else ()  # a joining node has no shard map yet
         return [walk for walk in map(self._get_counted, groups) if walk is not None]
 
-    def _world(self) -> ClusterState:
+    def _read_cluster_state(self) -> ClusterState:
         return cluster_state_of(
             self._topology.layout().epoch, self._topology.devices(), self._clock.unix_ms(), self._dead_after_ms
         )

@@ -278,17 +278,17 @@ class _Answer(asyncio.Future[T]):
     ) -> None:
         super().__init__(loop=asked.get_loop())
         self._response, self._decode, self._lease, self._traced = asked, decode, lease, traced
-        asked.add_done_callback(partial(self._settle, send))
+        asked.add_done_callback(partial(self._on_response, send))
 
     def cancel(self, msg: object = None) -> bool:
         self._response.cancel()  # an unsent request is then never sent
         return super().cancel(msg)
 
-    def _settle(self, send: Callable[[], asyncio.Future[memoryview]], asked: asyncio.Future[memoryview]) -> None:
+    def _on_response(self, send: Callable[[], asyncio.Future[memoryview]], asked: asyncio.Future[memoryview]) -> None:
         if not self.cancelled() and isinstance(lost := asked.exception(), DwError) and lost.fields.get("rerouted"):
             with suppress(DwError):
                 self._response = send()
-                self._response.add_done_callback(partial(self._settle, send))
+                self._response.add_done_callback(partial(self._on_response, send))
                 return
         if self._lease is not None:
             self._lease.give()

@@ -45,7 +45,7 @@ class LoadSketch:
         if lot < self.bar:
             self.sample.append((lot, key))
             if len(self.sample) > 2 * SAMPLE_KEYS:
-                self._thin()
+                self._trim_sample()
 
     def absorb(self, other: LoadSketch) -> None:
         """Adds the counts of another sketch, without changing that sketch."""
@@ -61,7 +61,7 @@ class LoadSketch:
         self.bar = min(self.bar, other.bar)
         self.sample = [drawn for drawn in (*self.sample, *other.sample) if drawn[0] < self.bar]
         if len(self.sample) > 2 * SAMPLE_KEYS:
-            self._thin()
+            self._trim_sample()
 
     def characters(self) -> int:
         """Returns the length of all the keys that it holds."""
@@ -71,7 +71,7 @@ class LoadSketch:
         self.floor = sorted([counted[0] for counted in self.hot.values()])[-HOT_KEYS - 1]
         self.hot = {key: counted for key, counted in self.hot.items() if counted[0] > self.floor}
 
-    def _thin(self) -> None:
+    def _trim_sample(self) -> None:
         self.sample.sort()
         self.bar = self.sample[SAMPLE_KEYS][0]
         del self.sample[SAMPLE_KEYS:]

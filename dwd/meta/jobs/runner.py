@@ -134,7 +134,7 @@ class JobRunner:
         self._mark_lost_leases(rows)
         for row in self._select_jobs_to_lease(rows):
             if row.kind in self._endless or self._has_capacity():
-                await self._take(row)
+                await self._lease_job(row)
         return Progress.IDLE
 
     def running(self) -> tuple[JobId, ...]:
@@ -186,7 +186,7 @@ class JobRunner:
             >= turn_seconds(row, self._node, rows=rows, up=up) + (DECLINED_SECONDS if row.job in self._declined else 0)
         ]
 
-    async def _take(self, row: JobRow) -> None:
+    async def _lease_job(self, row: JobRow) -> None:
         requested_at = self._clock.monotonic()
         command = LeaseJob(job=row.job, node=self._node, lease_ms=int(self._options.lease * 1000))
         try:

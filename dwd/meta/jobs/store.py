@@ -43,7 +43,7 @@ class JobStore:
 
     async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
         """Returns the plan and its hash. Raises NotFound job.no_such_kind, or whatever the kind's `plan` raises."""
-        job_kind, arguments = self._kinds.get(kind), self._kept(kind, arguments)
+        job_kind, arguments = self._kinds.get(kind), self._encode_arguments(kind, arguments)
         if job_kind is None:
             raise NotFound(
                 "job.no_such_kind",
@@ -69,7 +69,7 @@ class JobStore:
         shown, or empty to accept any plan. A job that starts another passes its `fence`.
         Raises Conflict job.plan_changed.
         """
-        began, arguments = self._clock.monotonic(), self._kept(kind, arguments)
+        began, arguments = self._clock.monotonic(), self._encode_arguments(kind, arguments)
         plan, current_hash = await self.plan(kind, arguments, force=force)
         deadline += self._clock.monotonic() - began  # a plan has deadlines of its own, and may take minutes
         if agreed not in {"", current_hash}:
@@ -97,7 +97,7 @@ class JobStore:
             )
         return row
 
-    def _kept(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
+    def _encode_arguments(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
         """Returns the arguments as the job's row holds them."""
         return _redact_reason(with_plain_values(kind, arguments, self._clock.unix_ms()))
 

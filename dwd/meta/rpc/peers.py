@@ -96,7 +96,9 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
             return GrpcStream(call)
 
         pause = partial(gaps.seconds_for, node)
-        super().__init__(connect, _Batches(), clock, unanswered=_unanswered, heard=self._record_reply, pause=pause)
+        super().__init__(
+            connect, _Batches(), clock, unanswered=_build_no_answer_error, heard=self._record_reply, pause=pause
+        )
         self._is_only_slow = partial(gaps.is_only_slow, node)
         self._silence = Silence()
         self._silence_timer: asyncio.TimerHandle | None = None
@@ -108,7 +110,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         if self._silence.includes(group) and any(pending.request.group == group for pending in self._iter_pending()):
             raise Unavailable("meta.peer_silent", "the node is not responding for this group", group=group)
         if self._silence_timer is None:
-            self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
+            self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._fail_unresponsive)
 
     def give_up_groups(self, groups: set[GroupId], why: str) -> None:
         """Fails the pending requests for these groups."""
@@ -124,7 +126,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         else:
             self._silence.heard(GroupId(pending.request.group), self._clock.monotonic())
 
-    def _look(self) -> None:
+    def _fail_unresponsive(self) -> None:
         """Fails the requests for unresponsive groups, and reschedules itself while any request is pending."""
         self._silence_timer = None
         waiting = [(GroupId(pending.request.group), pending.sent_at) for pending in self._iter_pending()]
@@ -133,7 +135,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         # An overloaded node answers late, and requests that were given up would reach it a second time.
         if not self._is_only_slow() and (silent := self._silence.fallen(waiting, self._clock.monotonic())):
             self.give_up_groups(silent, "timed out")
-        self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
+        self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._fail_unresponsive)
 
 
 class _Batches:
@@ -148,7 +150,7 @@ class _Batches:
         return [(reply.id, reply, reply.ByteSize()) for reply in message.replies]
 
 
-def _unanswered(pending: _PendingRequest, cause: DwError) -> DwError:
+def _build_no_answer_error(pending: _PendingRequest, cause: DwError) -> DwError:
     if pending.sent and pending.request.WhichOneof("body") == "proposal":
         return OutcomeUnknown("meta.no_answer", f"no response to a proposal: {cause.message}")
     return Unavailable("meta.no_answer", f"no response from the node: {cause.message}")

@@ -106,7 +106,7 @@ class Databases:
             group=group,
             files=self._files,
             vfs=self._vfs,
-            on_changed=self._changed,
+            on_changed=self._notify_watchers,
             on_rest=partial(self._schedule_reader_close, group),
             versions=self._versions,
             wal_bytes_max=lambda: self._wal_bytes_max,
@@ -121,7 +121,7 @@ class Databases:
             if (closed := self._machines.get(group)) is not None:
                 machine.stopped_unix_ms = closed.stopped_unix_ms
             self._machines[group] = machine
-        self._changed(frozenset(Part))
+        self._notify_watchers(frozenset(Part))
         return machine
 
     def stopped_unix_ms(self) -> int:
@@ -237,7 +237,7 @@ class Databases:
         if cached is not None:
             cached[1].close()
 
-    def _changed(self, parts: frozenset[Part]) -> None:
+    def _notify_watchers(self, parts: frozenset[Part]) -> None:
         for callback in self._watchers:
             callback(parts)
 

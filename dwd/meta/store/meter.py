@@ -40,7 +40,7 @@ class Meter:
                 reads = self._traffic[group].reads
                 reads.seconds += seconds
                 if kind in _KEYED:
-                    self._note(reads, query)
+                    self._sample_key(reads, query)
                 else:
                     reads.operations += 1
 
@@ -53,7 +53,7 @@ class Meter:
                 writes.seconds += seconds
             for command in commands:
                 if type(command) in _KEYED:
-                    self._note(writes, command)
+                    self._sample_key(writes, command)
 
     def absorb(self, counted: Mapping[GroupId, Traffic]) -> None:
         """Adds what the meter of another process has counted."""
@@ -74,6 +74,6 @@ class Meter:
     def has_more(self) -> bool:
         return bool(self._traffic)
 
-    def _note(self, tally: LoadSketch, keyed: Any) -> None:
+    def _sample_key(self, tally: LoadSketch, keyed: Any) -> None:
         self._lot = (self._lot + _STRIDE) % LOTS
         tally.note(f"{keyed.bucket}\0{keyed.key}", self._lot)

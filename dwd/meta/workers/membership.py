@@ -151,7 +151,7 @@ class MembershipWorker:
         is_lagging = any(not peer.caught_up or peer.last_contact_seconds > REACHABLE_SECONDS for peer in peers)
         self._is_waiting |= step is not None or is_refused or is_lagging
         if step is not None:
-            return await self._take(status, step)
+            return await self._perform_step(status, step)
         if not is_refused:
             self._idle_groups[group] = topology
         return False
@@ -202,7 +202,7 @@ class MembershipWorker:
         is_outside_control = group == CONTROL_GROUP and node.node not in members
         return is_outside_control or node.liveness is Liveness.UP
 
-    async def _take(self, status: GroupStatus, step: Step) -> bool:
+    async def _perform_step(self, status: GroupStatus, step: Step) -> bool:
         """Performs a membership step. Returns False if it must be retried later."""
         group, deadline = status.group, self._clock.monotonic() + STEP_SECONDS
         try:

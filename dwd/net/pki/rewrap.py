@@ -33,24 +33,24 @@ class Rewrapper:
         return box_version(box) == self._ring.active_version
 
     def authority_key(self, box: bytes) -> bytes:
-        return self._again(authority.PURPOSE, box, authority.CONTEXT)
+        return self._reseal(authority.PURPOSE, box, authority.CONTEXT)
 
     def access_key(self, access_key: str, box: bytes) -> bytes:
-        return self._again(access_keys.PURPOSE, box, access_keys.context_of(access_key))
+        return self._reseal(access_keys.PURPOSE, box, access_keys.context_of(access_key))
 
     def bucket_key(self, bucket: str, box: bytes) -> bytes:
-        return self._again(BUCKET_PURPOSE, box, bucket.encode())
+        return self._reseal(BUCKET_PURPOSE, box, bucket.encode())
 
     def named_key(self, name: str, box: bytes) -> bytes:
-        return self._again(NAMED_PURPOSE, box, name.encode())
+        return self._reseal(NAMED_PURPOSE, box, name.encode())
 
     def remote_keys(self, name: str, box: bytes) -> bytes:
-        return self._again(remote_keys.PURPOSE, box, remote_keys.context_of(name))
+        return self._reseal(remote_keys.PURPOSE, box, remote_keys.context_of(name))
 
     def record_secret(self, path: str, box: bytes) -> bytes:
-        return self._again(RECORD_PURPOSE, box, path.encode())
+        return self._reseal(RECORD_PURPOSE, box, path.encode())
 
-    def _again(self, purpose: str, box: bytes, context: bytes) -> bytes:
+    def _reseal(self, purpose: str, box: bytes, context: bytes) -> bytes:
         """Raises Corrupt, VersionRefused."""
         view = self._views[purpose]
         return view.seal(view.open(box, context=context), context=context)

@@ -40,13 +40,13 @@ class RestoreWorker:
         busy = False
         for group in groups:
             if not self._idle_groups.holds(group, self._meta.position(group), self._clock.monotonic()):
-                busy |= await self._page(group)
+                busy |= await self._expire_page(group)
         return Progress.BUSY if busy else Progress.IDLE
 
-    async def _page(self, group: GroupId) -> bool:
+    async def _expire_page(self, group: GroupId) -> bool:
         position, now_ms = self._meta.position(group), self._clock.unix_ms()
         query = DueRestores(before_unix_ms=now_ms, limit=PAGE)
-        page = await self._meta.read_group(group, query, deadline=self._soon())
+        page = await self._meta.read_group(group, query, deadline=self._new_deadline())
         for restore in page.restored:
             await self._end(group, restore, now_ms)
         if not page.restored:
@@ -64,7 +64,7 @@ class RestoreWorker:
         """
         bucket = self._meta.view.bucket(one.bucket)
         query = HeadObject(bucket=one.bucket, key=one.key, version=one.version)
-        row = (await self._meta.read_group(group, query, deadline=self._soon())).object
+        row = (await self._meta.read_group(group, query, deadline=self._new_deadline())).object
         until_ms = 0 if row is None or row.marker else decode_more(row.headers).restored_until_ms
         if until_ms > now_ms:
             return
@@ -82,10 +82,10 @@ class RestoreWorker:
         else:
             command = restoring(row, bucket, 0)
         try:
-            _ = await self._meta.shard(group, command, deadline=self._soon())
+            _ = await self._meta.shard(group, command, deadline=self._new_deadline())
         except Conflict as error:
             if error.code != "meta.bucket_stale":
                 raise
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -107,7 +107,7 @@ class LifecycleWorker:
         errors, busy = list[DwError](), len(due) > PAGES
         for group, bucket in (due[start:] + due[:start])[:PAGES]:
             try:
-                busy |= await self._page(group, bucket)
+                busy |= await self._process_page(group, bucket)
             except DwError as error:
                 errors.append(error)
         if errors:
@@ -161,7 +161,7 @@ class LifecycleWorker:
         except (Unavailable, VersionRefused):  # the sender reports the bucket; other buckets continue
             return False
 
-    async def _page(self, group: GroupId, ruled: Ruled) -> bool:
+    async def _process_page(self, group: GroupId, ruled: Ruled) -> bool:
         """Processes the next page if a pass is due. Returns whether there may be more."""
         row = ruled.row
         scan = self._scans.get((group, row.name)) or await self._resume(group, row.name)
@@ -171,7 +171,7 @@ class LifecycleWorker:
         if cursor is None:
             return False
         scanner = Scanner(meta=self._meta, bucket=row, rules=ruled.rules, calendar=calendar)
-        page = await scanner.look(group, cursor, deadline=self._soon())
+        page = await scanner.look(group, cursor, deadline=self._new_deadline())
         _SCANNED.add(page.scanned)
         try:
             await ActionExecutor(meta=self._meta, clock=self._clock, bucket=row, rules=ruled.digest, group=group).act(
@@ -184,18 +184,20 @@ class LifecycleWorker:
         scan.at = page.behind
         if page.behind.ended or self._clock.monotonic() >= scan.noted_at + NOTED_SECONDS:
             value = page.behind.encode()
-            await self._meta.shard(group, SetCursor(bucket=row.name, name=CURSOR, value=value), deadline=self._soon())
+            await self._meta.shard(
+                group, SetCursor(bucket=row.name, name=CURSOR, value=value), deadline=self._new_deadline()
+            )
             scan.noted_at = self._clock.monotonic()
         return not page.behind.ended
 
     async def _resume(self, group: GroupId, bucket: str) -> _ScanState:
         """Loads the cursor that the previous leader saved."""
-        saved = await self._meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=self._soon())
+        saved = await self._meta.read_group(group, GetCursor(bucket=bucket, name=CURSOR), deadline=self._new_deadline())
         return _ScanState(at=decode_pass(saved.value), noted_at=self._clock.monotonic())
 
     def _read_calendar(self) -> Calendar:
         topology = self._meta.view.topology_or_none()
         return REAL_DAYS if topology is None else calendar_of(topology)
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -85,8 +85,8 @@ class FeedSender:
         Removes the cursor after the last page.
         """
         query = GetCursor(bucket=NO_BUCKET, name=self._cursor)
-        if (await self._meta.read_group(group, query, deadline=self._soon())).value:
-            recorded = await subscriptions(self._meta, group, deadline=self._soon())
+        if (await self._meta.read_group(group, query, deadline=self._new_deadline())).value:
+            recorded = await subscriptions(self._meta, group, deadline=self._new_deadline())
             more = await self._send_page(group, webhook, rules, recorded)
             if more or any(group in self._meta.holders(bucket) for bucket in rules.keys() - recorded.keys()):
                 return more
@@ -113,9 +113,9 @@ class FeedSender:
             cursor = self._places[group] = await self._load_cursor(group)
         has_sent, more = False, False
         if cursor.settled != position:
-            page = await self._page(group, cursor)
+            page = await self._read_changes(group, cursor)
             changes = [change for change in page.changes if _is_due(change, cursor.stamp, recorded.get(change.bucket))]
-            events = [event for change in changes if (event := self._wanted(change, rules.get(change.bucket, ())))]
+            events = [event for change in changes if (event := self._match_event(change, rules.get(change.bucket, ())))]
             if events:
                 await self._poster.post(webhook, message(events, self._region))
                 TOLD.add(len(events))
@@ -129,7 +129,7 @@ class FeedSender:
             cursor.kept, cursor.kept_at = cursor.index, self._clock.monotonic()
         return more
 
-    def _wanted(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
+    def _match_event(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
         event = _classify_change(change)
         if not (rule_ids := [rule.rule_id for rule in rules if rule.wants(event, change.key)]):
             return None
@@ -137,7 +137,7 @@ class FeedSender:
         details = Details(event, rule_ids, "" if row is None else row.owner, change.version, change.size, change.etag)
         return ObjectEvent(change.bucket, change.key, change.changed, change.stamp, details)
 
-    async def _page(self, group: GroupId, place: _FeedCursor) -> ChangesAnswer:
+    async def _read_changes(self, group: GroupId, place: _FeedCursor) -> ChangesAnswer:
         """Reads the changes after the cursor. Writes are always available; deletions are forgotten after a day."""
         try:
             return await self._query_changes(group, place)
@@ -150,14 +150,14 @@ class FeedSender:
 
     async def _query_changes(self, group: GroupId, cursor: _FeedCursor) -> ChangesAnswer:
         query = ChangesPage(after=cursor.index, limit=PAGE, gaps=cursor.gaps)
-        return await self._meta.read_group(group, query, deadline=self._soon())
+        return await self._meta.read_group(group, query, deadline=self._new_deadline())
 
     async def _load_cursor(self, group: GroupId) -> _FeedCursor:
         """Finds the webhook's cursor in the shard. A new webhook starts at the current time by the shard's own clock,
         which stamps every command.
         """
         query = GetCursor(bucket=NO_BUCKET, name=self._cursor)
-        saved = (await self._meta.read_group(group, query, deadline=self._soon())).value
+        saved = (await self._meta.read_group(group, query, deadline=self._new_deadline())).value
         if saved:
             index, stamp = _decode_cursor(saved)
         else:
@@ -168,9 +168,9 @@ class FeedSender:
 
     async def _save_cursor(self, group: GroupId, value: bytes) -> Receipt:
         command = SetCursor(bucket=NO_BUCKET, name=self._cursor, value=value)
-        return await self._meta.shard(group, command, deadline=self._soon())
+        return await self._meta.shard(group, command, deadline=self._new_deadline())
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
 
 

@@ -123,7 +123,7 @@ class OutboxWorker:
         longest = max(queues, key=lambda queue: queue.size_bytes)
         limit = min(PAGE_MAX, ceil(excess * longest.events / longest.size_bytes))
         command = RemoveEvents(bucket=longest.bucket, webhook=longest.webhook, position=INTEGER_MAX, limit=limit)
-        dropped = (await self._meta.shard(group, command, deadline=self._soon())).count
+        dropped = (await self._meta.shard(group, command, deadline=self._new_deadline())).count
         DROPPED.add(dropped)
         remote = longest.webhook.partition("/")[0]
         _log.error("outbox is full: events dropped", group=group, bucket=longest.bucket, remote=remote, events=dropped)
@@ -134,15 +134,17 @@ class OutboxWorker:
         last = self._compared.get(group)
         if last is not None and last.buckets is buckets and (last.position == position or now < last.until):
             return
-        present = await subscriptions(self._meta, group, deadline=self._soon())
+        present = await subscriptions(self._meta, group, deadline=self._new_deadline())
         names = sorted({*buckets, *present})
         differing = (name if self._build_correction(group, name, present.get(name), 0) else "" for name in names)
         if due := list(filter(None, await in_turns(collect(differing, BUCKETS_A_PIECE)))):
             revision = self._meta.view.log_index()
-            await self._meta.refresh_view(deadline=self._soon())  # the rules must not be older than their revision
+            await self._meta.refresh_view(
+                deadline=self._new_deadline()
+            )  # the rules must not be older than their revision
             for name in due:
                 if command := self._build_correction(group, name, present.get(name), revision):
-                    await self._meta.shard(group, command, deadline=self._soon())
+                    await self._meta.shard(group, command, deadline=self._new_deadline())
         else:
             self._compared[group] = _Comparison(buckets, position, now + REST_SECONDS)
 
@@ -156,7 +158,7 @@ class OutboxWorker:
         is_equal = not rules if present is None else (present.owner, present.digest) == (owner, sha256(rules).digest())
         return None if is_equal else SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
 
 

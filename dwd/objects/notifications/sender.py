@@ -103,11 +103,13 @@ class Sender:
             if await self._is_wanted(group, bucket, remote_exists=remote_exists):
                 continue
             end = (self._meta.position(group) + 1) << ORDINAL_BITS
-            await self._meta.refresh_view(deadline=self._soon())  # the shard may have got new rules before this node
+            await self._meta.refresh_view(
+                deadline=self._new_deadline()
+            )  # the shard may have got new rules before this node
             if not await self._is_wanted(group, bucket, remote_exists=remote_exists):
                 _log.warning("events discarded: their webhook is failing and no rule uses it", bucket=bucket)
                 command = RemoveEvents(bucket=bucket, webhook=self._name, position=end)
-                while (await self._meta.shard(group, command, deadline=self._soon())).count == command.limit:
+                while (await self._meta.shard(group, command, deadline=self._new_deadline())).count == command.limit:
                     continue
 
     async def _is_wanted(self, group: GroupId, bucket: str, *, remote_exists: bool) -> bool:
@@ -117,7 +119,7 @@ class Sender:
         if any(rule.webhook == self._name for rule in decode_rules(view.documents(bucket).get(KIND, b""))):
             return True
         query = PeekQueue(bucket=bucket, webhook=self._name, limit=1)
-        head = await self._meta.read_group(group, query, deadline=self._soon())
+        head = await self._meta.read_group(group, query, deadline=self._new_deadline())
         return remote_exists and any(event.stamp < row.created for event in head.events)
 
     async def _send(self, group: GroupId, bucket: str, webhook: Webhook) -> bool:
@@ -126,7 +128,7 @@ class Sender:
             return False
         limit = self._message_events if now < self._smaller_until else MESSAGE_EVENTS_MAX
         query = PeekQueue(bucket=bucket, webhook=self._name, limit=limit)
-        head = await self._meta.read_group(group, query, deadline=self._soon())
+        head = await self._meta.read_group(group, query, deadline=self._new_deadline())
         if not head.events:
             return False
         events = [
@@ -134,7 +136,7 @@ class Sender:
             for row in head.events
         ]
         if len(self._filter_permitted(bucket, events)) < len(events):
-            await self._meta.refresh_view(deadline=self._soon())
+            await self._meta.refresh_view(deadline=self._new_deadline())
             events = self._filter_permitted(bucket, events)
         try:
             if events:
@@ -157,7 +159,7 @@ class Sender:
             )
         last = head.events[-1]
         command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)
-        await self._meta.shard(group, command, deadline=self._soon())
+        await self._meta.shard(group, command, deadline=self._new_deadline())
         return head.more
 
     def _filter_permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
@@ -172,5 +174,5 @@ class Sender:
             event for event in events if event.details.owner == row.owner or stamp_ms(event.stamp) < earlier_unix_ms
         ]
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -57,14 +57,14 @@ class HostCredentials:
     async def keys(self) -> Keys:
         now = self._clock.monotonic()
         if self._cached is None or now - self._looked_at > LOOK_SECONDS:
-            self._cached, self._looked_at = await asyncio.to_thread(self._look), now
+            self._cached, self._looked_at = await asyncio.to_thread(self._load_host_keys), now
         return self._cached
 
     async def renew(self, refused: Keys) -> bool:
         self._cached = None
         return await self.keys() != refused
 
-    def _look(self) -> Keys:
+    def _load_host_keys(self) -> Keys:
         keys = host_keys(self._profile)
         return Keys(access_key=keys.access_key, secret_key=keys.secret_key, session_token=keys.session_token)
 

@@ -120,7 +120,7 @@ class Copier:
 
     async def _copy_whole(self, wanted: RemoteObject, precondition: Precondition) -> bool:
         """Copies with a single PUT. Returns False without copying if the source gives no digest to verify against."""
-        async with self._opened(wanted, None) as reader:
+        async with self._open_source(wanted, None) as reader:
             if wanted.size and not reader.verifies:
                 return False
             headers = self._build_headers(replace(reader.info, etag=wanted.etag), wanted)
@@ -129,7 +129,7 @@ class Copier:
         return True
 
     @asynccontextmanager
-    async def _opened(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
+    async def _open_source(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
         """Opens the object as it was listed. Releases the connection even if the target never reads it."""
         etag = wanted.etag if wanted.size else ""  # MinIO lists an encrypted folder with an ETag that it does not match
         reader = await self._source.open(wanted.key, etag=etag, wanted=span)
@@ -146,7 +146,7 @@ class Copier:
     async def _compute_md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
         """Reads bytes of the source for their digest. `counted` says whether they count against the rate."""
         digest = hashlib.md5(usedforsecurity=False)
-        async with self._opened(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
+        async with self._open_source(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
             async for chunk in chunks:
                 digest.update(chunk)
                 await self._passing(len(chunk) if counted else 0)
@@ -161,7 +161,7 @@ class Copier:
 
         async def copy_part(number: int) -> None:
             span = spans[number - 1]
-            async with self._opened(wanted, span) as reader:
+            async with self._open_source(wanted, span) as reader:
                 body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, span, counted=False))
                 parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 

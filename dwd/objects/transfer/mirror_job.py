@@ -125,7 +125,7 @@ class MirrorKind:
             while True:
                 self._running[job.id] = status
                 if status.next_ms <= self._now():
-                    status = self._running[job.id] = await self._look(job, spec, status)
+                    status = self._running[job.id] = await self._run_retryable_pass(job, spec, status)
                 while (seconds_left := (status.next_ms - self._now()) / 1_000) > 0:
                     await job.report(blocker=_describe_wait(status), cursor=encode_status(status))
                     await job.wait(min(seconds_left, REST_SECONDS))
@@ -157,7 +157,7 @@ class MirrorKind:
                     error=error.message,
                 )
 
-    async def _look(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
+    async def _run_retryable_pass(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
         """Runs one pass, and makes every error except LeaseLost retryable."""
         try:
             return await self._run_pass(job, spec, following)

@@ -65,13 +65,13 @@ class OwnBucket:
         while more:
             request = ListRequest(bucket=self.name, prefix=prefix, after=after)
             with _translate_errors():
-                page = await self._objects.list(TRANSFER, request, deadline=self._soon())
+                page = await self._objects.list(TRANSFER, request, deadline=self._new_deadline())
             yield tuple(remote_object(info) for info in page.objects)
             after, more = page.next_after, page.truncated
 
     async def find(self, key: str) -> RemoteObject | None:
         try:
-            return remote_object(await self._objects.head(TRANSFER, self.name, key, deadline=self._soon()))
+            return remote_object(await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline()))
         except NotFound as error:
             if error.code != "objects.no_such_key":
                 raise
@@ -79,21 +79,23 @@ class OwnBucket:
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         with _translate_errors():
-            opened = await self._objects.open(TRANSFER, self.name, key, part_number=1, deadline=self._soon())
+            opened = await self._objects.open(TRANSFER, self.name, key, part_number=1, deadline=self._new_deadline())
         _require_etag(opened.info, etag)
         return opened.range.end - opened.range.start if opened.info.part_count else 0
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> OwnReader:
         byte_range = None if wanted is None else RangeRequest(first=wanted.start, last=wanted.end - 1)
         with _translate_errors():
-            opened = await self._objects.open(TRANSFER, self.name, key, wanted=byte_range, deadline=self._soon())
+            opened = await self._objects.open(
+                TRANSFER, self.name, key, wanted=byte_range, deadline=self._new_deadline()
+            )
         _require_etag(opened.info, etag)
         return OwnReader(opened)
 
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
-        deadline = self._soon(body.length or 0)
+        deadline = self._new_deadline(body.length or 0)
         with _translate_errors():
             info = await self._objects.put(
                 TRANSFER, self.name, key, body, headers=headers, precondition=precondition, deadline=deadline
@@ -106,7 +108,7 @@ class OwnBucket:
             condition = Precondition(if_match=(entry.etag,)) if entry.etag else NO_CONDITION
             try:
                 _ = await self._objects.delete(
-                    TRANSFER, self.name, entry.key, precondition=condition, deadline=self._soon()
+                    TRANSFER, self.name, entry.key, precondition=condition, deadline=self._new_deadline()
                 )
             except Conflict as error:
                 undeleted.append(Undeleted(key=entry.key, why=error.message))
@@ -115,12 +117,12 @@ class OwnBucket:
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         with _translate_errors():
             upload = await self._objects.create_upload(
-                TRANSFER, self.name, key, headers=headers, checksum_kind=None, deadline=self._soon()
+                TRANSFER, self.name, key, headers=headers, checksum_kind=None, deadline=self._new_deadline()
             )
         return upload.upload_id
 
     async def put_part(self, key: str, upload: str, number: int, body: Body) -> CompletedPart:
-        deadline = self._soon(body.length or 0)
+        deadline = self._new_deadline(body.length or 0)
         with _translate_errors():
             part = await self._objects.put_part(TRANSFER, self.name, key, upload, number, body, deadline=deadline)
         return CompletedPart(number=number, etag=part.etag)
@@ -132,7 +134,7 @@ class OwnBucket:
             after = parts[-1].number if parts else 0
             with _translate_errors():
                 page = await self._objects.list_parts(
-                    TRANSFER, self.name, key, upload, after=after, deadline=self._soon()
+                    TRANSFER, self.name, key, upload, after=after, deadline=self._new_deadline()
                 )
             parts += [CompletedPart(number=part.number, etag=part.etag) for part in page.parts]
             more = page.truncated
@@ -143,18 +145,18 @@ class OwnBucket:
     ) -> str:
         with _translate_errors():
             info = await self._objects.complete_upload(
-                TRANSFER, self.name, key, upload, tuple(parts), precondition=precondition, deadline=self._soon()
+                TRANSFER, self.name, key, upload, tuple(parts), precondition=precondition, deadline=self._new_deadline()
             )
         return info.etag
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
-            await self._objects.abort_upload(TRANSFER, self.name, key, upload, deadline=self._soon())
+            await self._objects.abort_upload(TRANSFER, self.name, key, upload, deadline=self._new_deadline())
         except NotFound as error:
             if error.code != "objects.no_such_upload":
                 raise
 
-    def _soon(self, transfer_bytes: int = 0) -> float:
+    def _new_deadline(self, transfer_bytes: int = 0) -> float:
         return self._clock.monotonic() + CALL_SECONDS + transfer_bytes / BYTES_PER_SECOND_MIN
 
 

@@ -38,7 +38,7 @@ class OwnVersions:
     async def require_fit(self, *, has_versions: bool, has_locks: bool) -> None:
         """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
         require_known(self._context, IMPORT_VERSION)
-        row = await fresh_bucket(self._context, self._name, deadline=self._soon())
+        row = await fresh_bucket(self._context, self._name, deadline=self._new_deadline())
         if self._context.meta.view.pact(self._name):
             raise not_offered(self._name, "importing versions")
         if has_versions and row.versioning is Versioning.OFF:
@@ -51,7 +51,7 @@ class OwnVersions:
     async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ObjectRow], None]:
         query = ListVersions(bucket=self._name, prefix=prefix, after_key=after, limit=limit)
         while True:
-            answer = await self._context.meta.list_versions(query, deadline=self._soon())
+            answer = await self._context.meta.list_versions(query, deadline=self._new_deadline())
             yield answer.versions
             if not answer.truncated:
                 return
@@ -61,7 +61,9 @@ class OwnVersions:
         return self._context.clock.unix_ms()
 
     async def keeps_versions(self) -> bool:
-        return (await bucket_row(self._context, self._name, deadline=self._soon())).versioning is not Versioning.OFF
+        return (
+            await bucket_row(self._context, self._name, deadline=self._new_deadline())
+        ).versioning is not Versioning.OFF
 
     def at(self, copy: VersionCopy) -> RemoteBucket:
         """Returns a view of the bucket in which a write of the key becomes that version."""
@@ -72,11 +74,11 @@ class OwnVersions:
         imported = replace(_imported(copy), marker_headers=encode_headers(ObjectHeaders(origin=copy.origin)))
         _ = await propose(
             self._context,
-            await bucket_row(self._context, self._name, deadline=self._soon()),
+            await bucket_row(self._context, self._name, deadline=self._new_deadline()),
             lambda row: DeleteObject(
                 bucket=row.name, key=key, bucket_epoch=row.epoch, versioning=row.versioning, imported=imported
             ),
-            deadline=self._soon(),
+            deadline=self._new_deadline(),
         )
 
     async def set_tags(self, row: ObjectRow, tags: Mapping[str, str]) -> None:
@@ -88,21 +90,23 @@ class OwnVersions:
             return replace(headers, tags=tags)
 
         target = self._context, TRANSFER, self._name, row.key
-        _ = await versions.describe(*target, change, version=own_id(row), deadline=self._soon())
+        _ = await versions.describe(*target, change, version=own_id(row), deadline=self._new_deadline())
 
     async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool | None) -> None:
         """Sets a version's retention and legal hold. None leaves a setting unchanged."""
         target = self._context, TRANSFER, self._name, row.key
         _ = await versions.lock_version(
-            *target, version=own_id(row), retention=retention, hold=hold, deadline=self._soon()
+            *target, version=own_id(row), retention=retention, hold=hold, deadline=self._new_deadline()
         )
 
     async def delete(self, row: ObjectRow) -> None:
         """Deletes a version. Raises PermissionDenied objects.locked, and Conflict if a client has overwritten it."""
         target = self._context, TRANSFER, self._name, row.key
-        _ = await versions.delete_version(*target, own_id(row), expected_stamp=row.modified, deadline=self._soon())
+        _ = await versions.delete_version(
+            *target, own_id(row), expected_stamp=row.modified, deadline=self._new_deadline()
+        )
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS
 
 
@@ -117,7 +121,7 @@ class _VersionSlot(OwnBucket):
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         del precondition
-        (headers, encryption), deadline = await self._prepare_write(headers), self._soon(body.length or 0)
+        (headers, encryption), deadline = await self._prepare_write(headers), self._new_deadline(body.length or 0)
         args = self._context, TRANSFER, self.name, key, body
         info = await put.put(*args, headers=headers, encryption=encryption, imported=self._imported, deadline=deadline)
         return info.etag
@@ -125,7 +129,13 @@ class _VersionSlot(OwnBucket):
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         headers, encryption = await self._prepare_write(headers)
         upload = await self._objects.create_upload(
-            TRANSFER, self.name, key, headers=headers, checksum_kind=None, encryption=encryption, deadline=self._soon()
+            TRANSFER,
+            self.name,
+            key,
+            headers=headers,
+            checksum_kind=None,
+            encryption=encryption,
+            deadline=self._new_deadline(),
         )
         return upload.upload_id
 
@@ -134,12 +144,14 @@ class _VersionSlot(OwnBucket):
     ) -> str:
         del precondition
         args = self._context, TRANSFER, self.name, key, upload
-        info = await multipart.complete_upload(*args, tuple(parts), imported=self._imported, deadline=self._soon())
+        info = await multipart.complete_upload(
+            *args, tuple(parts), imported=self._imported, deadline=self._new_deadline()
+        )
         return info.etag
 
     async def _prepare_write(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
         """Returns the headers and encryption to store. An encrypted source stays encrypted in any bucket."""
-        row = await bucket_row(self._context, self.name, deadline=self._soon())
+        row = await bucket_row(self._context, self.name, deadline=self._new_deadline())
         needs_encryption = headers.kms is not None and bucket_encryption(row).mode is EncryptionMode.NONE
         encryption = Encryption(mode=EncryptionMode.CLUSTER) if needs_encryption else None
         return replace(headers, origin=self._origin, kms=None), encryption

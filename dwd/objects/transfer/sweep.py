@@ -104,7 +104,7 @@ class Sweep:
         """Failures by key and version or ETag. Retrying them is slow, so a later `run` only reports them."""
         self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
-        self._copier = Copier(source, target, passing=self._passing, uploads=self._uploads)
+        self._copier = Copier(source, target, passing=self._count_and_throttle, uploads=self._uploads)
         self._passed = self._page_bytes = 0
         """The current page's transferred and total bytes."""
 
@@ -275,7 +275,7 @@ class Sweep:
             self._unreadable[key, version] = failure
         return failure
 
-    async def _passing(self, count: int) -> None:
+    async def _count_and_throttle(self, count: int) -> None:
         """Counts transferred bytes, applies the rate limit and reports the job's progress."""
         self._passed += count
         while self._rate is not None and (pause := self._rate.take(count)):

@@ -188,7 +188,9 @@ class VersionSweep(Sweep):
             await self._own.put_marker(copy)
             return True
         buckets = self._remote.at(copy.source), self._own.at(copy)
-        copier = Copier(*buckets, passing=self._passing, uploads=self._uploads, version=f"{copy.origin.stamp:x}")
+        copier = Copier(
+            *buckets, passing=self._count_and_throttle, uploads=self._uploads, version=f"{copy.origin.stamp:x}"
+        )
         async with self._large if copy.source.size > SMALL_BYTES_MAX else nullcontext():
             try:
                 await copier.copy(_to_object(copy.source), None)
@@ -233,7 +235,7 @@ class VersionSweep(Sweep):
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if _is_native(row))
                 own = (row for row in own if (row.key, row.modified) not in self._reported)
-                self._failures += [_failed(row, WRITTEN_HERE) for row in own]
+                self._failures += [_build_failure(row, WRITTEN_HERE) for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
             self.tally, after = self._flush_failures(), next(reversed(page))
             await self._job.report()
@@ -250,8 +252,10 @@ class VersionSweep(Sweep):
 
         for at, row in enumerate(rows):
             if isinstance(outcome := await self._attempt(row.key, partial(delete, row), own_id(row)), FailedObject):
-                self._failures.append(_failed(row, f"the source no longer lists it, but {outcome.why}"))
-                self._failures += [_failed(later, "an older version could not be deleted") for later in rows[at + 1 :]]
+                self._failures.append(_build_failure(row, f"the source no longer lists it, but {outcome.why}"))
+                self._failures += [
+                    _build_failure(later, "an older version could not be deleted") for later in rows[at + 1 :]
+                ]
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
 
@@ -270,7 +274,7 @@ def _is_later(row: ObjectRow, copy: VersionCopy) -> bool:
     return is_newer(remote_object(object_info(row)), _to_object(copy.source))
 
 
-def _failed(row: ObjectRow, why: str) -> FailedObject:
+def _build_failure(row: ObjectRow, why: str) -> FailedObject:
     origin = origin_of(row.headers, row.modified)
     return FailedObject(key=row.key, why=f"version {origin.version if origin else own_id(row)}: {why}")
 

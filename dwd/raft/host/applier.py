@@ -156,16 +156,16 @@ class Applier:
             if wait <= 0:
                 self._start_batch()
             else:
-                self._gathering = self._loop.call_later(wait, self._gathered)
+                self._gathering = self._loop.call_later(wait, self._on_delay_elapsed)
 
-    def _gathered(self) -> None:
+    def _on_delay_elapsed(self) -> None:
         self._gathering = None
         self._start_batch()
 
     def _start_batch(self) -> None:
         if self._halted or self._running or self._installing or self._closed or self._pausing or not self._queue:
             return
-        batch = self._take()
+        batch = self._pop_batch()
         self._open_machines.used(self)
         self._running = True
         self._soon = self._soon and bool(self._queue)
@@ -173,7 +173,7 @@ class Applier:
         future = self._lane.submit(partial(self._apply, batch))
         future.add_done_callback(partial(self._finish_batch, batch))
 
-    def _take(self) -> list[Entry]:
+    def _pop_batch(self) -> list[Entry]:
         queue, batch, size = self._queue, list[Entry](), 0
         while queue and len(batch) < self._entries_max and size < self._bytes_max:
             entry = queue.popleft()

@@ -101,7 +101,7 @@ class ClockGuard:
 
     def unix_ms(self) -> int:
         """Returns the wall clock time, corrected for any detected skew or unconfirmed jump."""
-        ahead = self._look()
+        ahead = self._measure_offset()
         if self.off and self._skew is not None:
             ahead = self._skew.median_ms
         elif self._jumped_at is not None:
@@ -124,7 +124,7 @@ class ClockGuard:
 
     def judge(self, peers: Iterable[NodeId]) -> None:
         """Reevaluates the skew. `peers` are the other nodes that vote in any of this node's groups."""
-        now, ahead = self._clock.monotonic(), self._look()
+        now, ahead = self._clock.monotonic(), self._measure_offset()
         self._peers = frozenset(peers)
         oldest = now - SAMPLE_SECONDS - QUIET_SECONDS * self.is_quiet
         since = oldest if self._jumped_at is None else max(self._jumped_at, oldest)
@@ -177,7 +177,7 @@ class ClockGuard:
     def _ahead_ms(self) -> float:
         return self._clock.unix_ms() - self._clock.monotonic() * 1000
 
-    def _look(self) -> float:
+    def _measure_offset(self) -> float:
         """Returns the wall clock minus the monotonic clock. It records a jump, and accepts gradual drift."""
         ahead = self._ahead_ms()
         if self._jumped_at is None:

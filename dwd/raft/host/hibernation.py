@@ -123,7 +123,7 @@ class Hibernation:
         """Returns whether all peers are among `nodes`, were heard lately, and agree on which groups hibernate."""
         silence_max = 3 * self._options.heartbeat_ticks  # the transport may skip every other Beat
         return all(
-            node in nodes and self._silence(node) <= silence_max and node not in self._digest_mismatches
+            node in nodes and self._count_silent_ticks(node) <= silence_max and node not in self._digest_mismatches
             for node in self._peers
         )
 
@@ -193,7 +193,7 @@ class Hibernation:
         replica.dormant = False
         replica.used()
         if rest is not None and rest.leader:
-            silent_ticks = max(silent_ticks, self._silence(rest.leader))
+            silent_ticks = max(silent_ticks, self._count_silent_ticks(rest.leader))
         replica.core.woken(
             silent_ticks=silent_ticks, alive=self._select_members(replica, lambda n: n not in self._silent)
         )
@@ -234,7 +234,7 @@ class Hibernation:
     def _note_silence(self) -> None:
         timeout = self._options.election_ticks
         for node in tuple(self._peers):
-            ticks = self._silence(node)
+            ticks = self._count_silent_ticks(node)
             if ticks <= timeout or node in self._silent:
                 continue
             self._silent.add(node)
@@ -243,14 +243,14 @@ class Hibernation:
                 lambda rest, node=node: not rest.leader and node in rest.nodes and node not in rest.away  # type: ignore[misc]
             )
 
-    def _silence(self, node: NodeId) -> int:
+    def _count_silent_ticks(self, node: NodeId) -> int:
         return self._ticks - self._heard.get(node, 0)
 
     def _ask(self, replica: Replica) -> None:
         if replica.group in self._options.always_awake or replica.waits() or replica.absent:
             return
         dead_ticks = DEAD_TIMEOUTS * self._options.election_ticks
-        away = self._select_members(replica, lambda node: self._silence(node) > dead_ticks)
+        away = self._select_members(replica, lambda node: self._count_silent_ticks(node) > dead_ticks)
         if not replica.core.may_rest(away):
             return
         term, index = replica.soft.term, replica.applier.applied

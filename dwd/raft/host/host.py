@@ -126,7 +126,7 @@ class Host(HostView):
             transport=self._transport,
             rejections=rejections,
             tasks=self._tasks,
-            on_fatal=self._die,
+            on_fatal=self._report_fatal,
             on_tick=self._housekeep,
         )
 
@@ -388,9 +388,9 @@ class Host(HostView):
 
     def _on_task_failure(self, name: str, error: BaseException) -> None:
         _log.critical("Raft host task failed", task=name, exc_info=error)
-        self._die(error)
+        self._report_fatal(error)
 
-    def _die(self, error: BaseException) -> None:
+    def _report_fatal(self, error: BaseException) -> None:
         if not self._fatal:
             self._fatal = True
             self._on_fatal(error)

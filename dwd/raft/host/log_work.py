@@ -47,11 +47,11 @@ class LogWork:
                 tail_confirmed=effects.tail_confirmed,
             )
             self.writes += 1
-            self._context.persister.queue(write, partial(self._durable, effects))
+            self._context.persister.queue(write, partial(self._on_durable, effects))
         elif self.writes:
             if effects.messages_durable:
                 self.writes += 1
-                self._context.persister.queue(None, partial(self._durable, effects))
+                self._context.persister.queue(None, partial(self._on_durable, effects))
         else:
             self._core.persisted(effects.write)
             if effects.messages_durable:
@@ -61,7 +61,7 @@ class LogWork:
         """Starts reading entries that the core has evicted from its cache."""
         self._context.spawn(self._group, self._fetch(fetch), name="fetch")
 
-    def _durable(self, effects: Effects) -> None:
+    def _on_durable(self, effects: Effects) -> None:
         self.writes -= 1
         if self._closed:
             return

@@ -141,9 +141,9 @@ class Persister:
             self._refuse(error)
             self._finish_batch(batch, _WriteState.REFUSED)
         else:
-            self._tasks.spawn_around(self._written(batch, written, began), written, name="persist")
+            self._tasks.spawn_around(self._await_write(batch, written, began), written, name="persist")
 
-    async def _written(self, batch: _Batch, written: Coroutine[Any, Any, None], began: float) -> None:
+    async def _await_write(self, batch: _Batch, written: Coroutine[Any, Any, None], began: float) -> None:
         try:
             await written
         except (NoSpace, Busy) as error:

@@ -300,7 +300,7 @@ class RaftLog:
         if unneeded:
             loop = asyncio.get_running_loop()
             self._removing = loop.run_in_executor(None, self._remove, unneeded)
-            self._removing.add_done_callback(self._removed)
+            self._removing.add_done_callback(self._on_segments_removed)
 
     def _remove(self, segments: Sequence[int]) -> list[int]:
         """Deletes segments, oldest first, and returns those deleted. It runs on a worker thread."""
@@ -314,7 +314,7 @@ class RaftLog:
             _log.warning("failed to remove log segment", segment=segments[len(removed)], error=str(error))
         return removed
 
-    def _removed(self, future: asyncio.Future[list[int]]) -> None:
+    def _on_segments_removed(self, future: asyncio.Future[list[int]]) -> None:
         self._removing = None
         if future.cancelled() or future.exception() is not None:
             return

@@ -181,7 +181,7 @@ class PeerStream:
             self._connect,
             partial(encoder.frame, node),
             moved=self._has_moved,
-            broken=self._broken,
+            broken=self._report_broken_stream,
             pause=pause,
             limits=LIMITS,
         )
@@ -250,7 +250,7 @@ class PeerStream:
     def _has_moved(self) -> bool:
         return self._channel is None or self._channels.moved(self._node, ChannelKind.URGENT, self._channel)
 
-    def _broken(self, reason: DwError, dropped: int) -> None:
+    def _report_broken_stream(self, reason: DwError, dropped: int) -> None:
         _log.debug("stream interrupted", peer=hex_id(self._node), lane=self._name, error=repr(reason))
         if dropped:
             DROPPED.add(dropped, queue=self._name)

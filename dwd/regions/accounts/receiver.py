@@ -89,9 +89,9 @@ class AccountReceiver:
         await self._show_protections()
         await self._share_earlier_keys()
         failure = None
-        for bucket in (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled:
+        for bucket in (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled:
             try:
-                await self._settle(federation, bucket)
+                await self._reconcile_bucket(federation, bucket)
             except DwError as error:  # the other buckets need not wait for this one
                 failure = error
         if failure is not None:
@@ -103,7 +103,9 @@ class AccountReceiver:
         for revoked in (True, False):
             after, more = Stamp(0), True
             while more:
-                page = await self._links.ask(region, AskAccounts(after=after, revoked=revoked), deadline=self._soon())
+                page = await self._links.ask(
+                    region, AskAccounts(after=after, revoked=revoked), deadline=self._new_deadline()
+                )
                 if page.more and page.until <= after:
                     raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
                 await self._merge_page(page.accounts)
@@ -111,7 +113,10 @@ class AccountReceiver:
 
     async def clashing(self) -> set[str]:
         """Returns the names for which this region and another have different live buckets."""
-        view, unsettled = self._meta.view, (await self._meta.read(SumAccounts(), deadline=self._soon())).unsettled
+        view, unsettled = (
+            self._meta.view,
+            (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled,
+        )
         own = (bucket for bucket in unsettled if bucket.identity == view.shared_bucket(bucket.name))
         ending = {bucket.name for bucket in own if self._can_merge() or not bucket.notes.values(MERGED_INTO)}
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
@@ -133,37 +138,37 @@ class AccountReceiver:
     async def _describe_keys(self, sender: Region, _request: AskKeyStates) -> KeyStates:
         if sender.witness:
             raise PermissionDenied("federation.witness", "named keys are not replicated to a witness")
-        return await read_key_states(self._meta, deadline=self._soon())
+        return await read_key_states(self._meta, deadline=self._new_deadline())
 
-    async def _settle(self, federation: Federation, bucket: Account) -> None:
+    async def _reconcile_bucket(self, federation: Federation, bucket: Account) -> None:
         view = self._meta.view
         local = view.shared_bucket(bucket.name)
         if clashes.is_clash(view, bucket):
             if self._can_merge() and (command := clashes.unasked_merge(view, federation, bucket)):
-                await self._meta.control(command, deadline=self._soon())
+                await self._meta.control(command, deadline=self._new_deadline())
                 _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
             if not local:
                 await self._merge(OfferedAccount(account=bucket))
         elif local == bucket.identity and bucket.notes.values(MERGED_INTO):
-            await self._meta.control(clashes.following_merge(view, bucket.name, local), deadline=self._soon())
+            await self._meta.control(clashes.following_merge(view, bucket.name, local), deadline=self._new_deadline())
         elif local == bucket.identity:
             await self._require_confirmed()
             try:
-                await self._meta.delete_bucket(bucket.name, deadline=self._soon())
+                await self._meta.delete_bucket(bucket.name, deadline=self._new_deadline())
             except Conflict as error:
                 if error.code != "objects.bucket_not_empty":
                     raise
                 _log.warning(
                     "keeping a bucket deleted in another region because it has objects here", bucket=bucket.name
                 )
-                await self._meta.control(ReviveBucket(name=bucket.name, identity=local), deadline=self._soon())
+                await self._meta.control(ReviveBucket(name=bucket.name, identity=local), deadline=self._new_deadline())
 
     async def _handle_offer(self, sender: Region, offer: OfferAccounts) -> AccountsDigest:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness cannot change users, keys or buckets")
         await self._merge_page(offer.accounts)
-        return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._soon())).digest)
+        return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._new_deadline())).digest)
 
     async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
         """Merges protections first, cluster-wide ones before all, so that no account takes effect without them."""
@@ -187,14 +192,16 @@ class AccountReceiver:
             sealed = encrypt_secret(self._ring, AccessKey(id=account.name, secret=offered.secret))
         profile = DEFAULT_PROFILE.of(self._meta.view.topology())
         try:
-            await self._meta.control(MergeAccount(account=account, box=sealed, profile=profile), deadline=self._soon())
+            await self._meta.control(
+                MergeAccount(account=account, box=sealed, profile=profile), deadline=self._new_deadline()
+            )
         except InvalidArgument as error:
             _log.error("rejected an account from another region", error=str(error))
 
     def _can_merge(self) -> bool:
         return self._meta.version(CONTROL_GROUP) >= MERGE_BUCKETS_VERSION
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + SERVE_SECONDS
 
 

@@ -93,7 +93,9 @@ class Resolver:
         resting = now < self._rested_unix_ms and led.keys() == self._positions.keys()
         if resting or (led == self._positions and now < self._due_unix_ms):
             return
-        counts = {group: await self._meta.read_group(group, CountConflicts(), deadline=self._soon()) for group in led}
+        counts = {
+            group: await self._meta.read_group(group, CountConflicts(), deadline=self._new_deadline()) for group in led
+        }
         buckets = [(group, count) for group, answer in counts.items() for count in answer.buckets]
         self._round.extend((group, ConflictsPage(bucket=count.bucket)) for group, count in buckets)
         self.open_records = sum(count.records for _, count in buckets)
@@ -105,7 +107,7 @@ class Resolver:
         row, settings = view.bucket(query.bucket), view.replication(query.bucket)
         if row is None or settings.strategy is Strategy.MANUAL or resolver_region(config, settings) != federation.own:
             return
-        page = await self._meta.read_group(group, query, deadline=self._soon())
+        page = await self._meta.read_group(group, query, deadline=self._new_deadline())
         for record in page.records:
             outdated = view.federation() != federation or view.replication(row.name) != settings
             if outdated or not self._meta.leads(group):
@@ -147,11 +149,11 @@ class Resolver:
     async def _apply_resolution(self, case: OpenConflict, keep: Keep, config: FederationConfig) -> None:
         if keep is Keep.MERGED:
             hook = self._meta.view.replication(case.row.name).hook
-            await merge_by(self._webhooks, hook, case, config, deadline=self._soon())
+            await merge_by(self._webhooks, hook, case, config, deadline=self._new_deadline())
         elif keep is Keep.BOTH:
-            await case.keep_both(usual_suffix(case.record, config), deadline=self._soon())
+            await case.keep_both(usual_suffix(case.record, config), deadline=self._new_deadline())
         else:
-            await case.keep_one(keep, deadline=self._soon())
+            await case.keep_one(keep, deadline=self._new_deadline())
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + STEP_SECONDS

@@ -111,8 +111,8 @@ class RegionProber:
             self.latest = None
             return Progress.IDLE
         if self.latest is None or abs(self._clock.unix_ms() - self._seen.now_unix_ms) > FRESH_MS:
-            self._seen, self._kept, self._detectors = await self.outlook(deadline=self._soon()), Outlook(), {}
-        outlook = self._seen = await self._look(federation)
+            self._seen, self._kept, self._detectors = await self.outlook(deadline=self._new_deadline()), Outlook(), {}
+        outlook = self._seen = await self._probe_regions(federation)
         before, self.latest = self.latest, Matrix(federation, outlook)
         if (kind := self.latest.partition()) is not (Partition.NONE if before is None else before.partition()):
             _log.warning(
@@ -123,11 +123,11 @@ class RegionProber:
             )
         is_due = self._lease_ms(federation) or abs(outlook.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
         if is_due or outlook.gist() != self._kept.gist():
-            await self._meta.control(KeepOutlook(outlook=encode_value(outlook)), deadline=self._soon())
+            await self._meta.control(KeepOutlook(outlook=encode_value(outlook)), deadline=self._new_deadline())
             self._kept = outlook
         return Progress.IDLE
 
-    async def _look(self, federation: Federation) -> Outlook:
+    async def _probe_regions(self, federation: Federation) -> Outlook:
         own, others = federation.own.number, federation.others()
         reports = {entry.region: entry for entry in self._seen.reports}
         observations: dict[RegionId, Observation] = {}
@@ -168,7 +168,7 @@ class RegionProber:
     ) -> tuple[Observation, tuple[RegionReport, ...]]:
         began, began_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         try:
-            response = await self._links.ask(region, request, deadline=self._soon())
+            response = await self._links.ask(region, request, deadline=self._new_deadline())
         except DwError as error:
             now = self._clock.monotonic()
             silent_ms = int((now - detector.heard_at) * 1000)
@@ -204,13 +204,15 @@ class RegionProber:
         )
 
     async def _answer(self, asker: Region, probe: Probe) -> Outlook:
-        if probe.epoch and (newest := federation_of(await self._meta.read(GetCharter(), deadline=self._soon()))):
+        if probe.epoch and (
+            newest := federation_of(await self._meta.read(GetCharter(), deadline=self._new_deadline()))
+        ):
             admitted(newest.charter.numbered(asker.number), probe.epoch, Askers.MEMBERS)
-        outlook, federation = await self.outlook(deadline=self._soon()), self._meta.view.federation()
+        outlook, federation = await self.outlook(deadline=self._new_deadline()), self._meta.view.federation()
         wanted = () if federation is None else (federation.own.number, *probe.missing)
         return replace(outlook, reports=tuple(report for report in outlook.reports if report.region in wanted))
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + ANSWER_SECONDS
 
 

@@ -131,8 +131,8 @@ class WriteGate:
 
     async def follow(self, charter: bytes, teller: Region) -> Federation:
         """Learns a federation config and applies it, or a newer one, to every shard. Returns the applied federation."""
-        await self._paxos.learn(charter, teller=teller, deadline=self._soon())
-        federation = await self._paxos.federation(deadline=self._soon())
+        await self._paxos.learn(charter, teller=teller, deadline=self._new_deadline())
+        federation = await self._paxos.federation(deadline=self._new_deadline())
         await self._enforce(federation, list(self._meta.shards()))
         return federation
 
@@ -140,10 +140,10 @@ class WriteGate:
         federation = self._meta.view.federation()
         if federation is not None and federation.own.number == region.number:
             return await self._answer(region, request)
-        return await self._links.ask(region, request, deadline=self._soon())
+        return await self._links.ask(region, request, deadline=self._new_deadline())
 
     async def _answer(self, asker: Region, request: AskStanding) -> RegionStanding:
-        deadline = self._soon()
+        deadline = self._new_deadline()
         federation = await self.follow(request.charter, asker)
         towards = [federation.charter.numbered(number) for number in request.towards]
         mark = request.mark or await self._read_high_watermark(deadline)
@@ -195,13 +195,13 @@ class WriteGate:
 
         async def set_gate(group: GroupId) -> None:
             command = SetWriteGate(revision=revision, refusal=federation.why_closed(), pacts=federation.charter.pacts)
-            await self._meta.shard(group, command, deadline=self._soon())
+            await self._meta.shard(group, command, deadline=self._new_deadline())
             self._applied_revisions[group] = revision
 
         if behind := [group for group in groups if self._applied_revisions.get(group, 0) < revision]:
             await for_each_concurrent(behind, set_gate, at_once=SHARDS_AT_ONCE)
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + STANDING_SECONDS
 
 

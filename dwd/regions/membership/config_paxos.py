@@ -200,7 +200,7 @@ class ConfigPaxos:
                 if region == federation.own:
                     votes.append(await self._vote(region, ballot))
                 else:
-                    vote = await self._links.ask(region, ballot, deadline=min(deadline, self._soon()))
+                    vote = await self._links.ask(region, ballot, deadline=min(deadline, self._new_deadline()))
                     await self._require_vouched(region, (vote.charter, vote.proposal), *vouched, deadline=deadline)
                     votes.append(vote)
             except DwError as error:
@@ -235,7 +235,7 @@ class ConfigPaxos:
         await for_each_concurrent(federation.others(), notify, at_once=len(federation.others()))
 
     async def _vote(self, proposer: Region, ballot: Ballot) -> CharterRow:
-        deadline, revision = self._soon(), decode_charter(ballot.charter).revision
+        deadline, revision = self._new_deadline(), decode_charter(ballot.charter).revision
         if ballot.proposal:
             decode_charter(ballot.proposal)  # what this release cannot read must not be decided
         known = await self.learn(ballot.charter, teller=proposer, deadline=deadline)
@@ -247,12 +247,12 @@ class ConfigPaxos:
 
     async def _handle_greeting(self, sender: Region, greeting: Greeting) -> CharterNews:
         if greeting.charter and sender.state is not RegionState.REMOVED:
-            await self.learn(greeting.charter, teller=sender, deadline=self._soon())
-        charter = (self._meta.view.federation() or await self.federation(deadline=self._soon())).charter
+            await self.learn(greeting.charter, teller=sender, deadline=self._new_deadline())
+        charter = (self._meta.view.federation() or await self.federation(deadline=self._new_deadline())).charter
         newer = charter.revision > greeting.revision
         return CharterNews(revision=charter.revision, charter=encode_charter(charter) if newer else b"")
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + STEP_SECONDS
 
 

@@ -130,13 +130,13 @@ class Comparison:
             remote = await self._ask(TellLeaves(bucket=bucket, identity=self.identity, branches=batch))
             for leaves in _batch_leaves(_differing_nodes(local, remote.nodes, first_leaf)):
                 request = TellSightings(bucket=bucket, identity=self.identity, leaves=leaves, after=None)
-                while (last_slot := await self._page(request)) is not None:
+                while (last_slot := await self._compare_page(request)) is not None:
                     request = replace(request, after=last_slot)
                 if self.clock.monotonic() >= pause_at:
                     return leaves[-1] + 1
         return LEAVES
 
-    async def _page(self, ask: TellSightings) -> Slot | None:
+    async def _compare_page(self, ask: TellSightings) -> Slot | None:
         """Compares one page from each region. Returns the last slot that both cover, or None at the end."""
         region = self.found.region
         pages = (await self.trees.sightings(region, ask), await self._ask(ask), await self.trees.sightings(region, ask))

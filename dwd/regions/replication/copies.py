@@ -116,7 +116,7 @@ class CopyCheck:
             by_group[view.group_of(ask.bucket, slot.key)].append(slot)
         for group, slots in by_group.items():
             query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
-            answer = await self._meta.read_group(group, query, deadline=self._soon())
+            answer = await self._meta.read_group(group, query, deadline=self._new_deadline())
             horizon = max(answer.horizon, view.bucket_revived(ask.bucket, ask.identity))
             states |= dict.fromkeys(slots, Held(horizon=horizon))
             for entry in answer.entries:
@@ -138,7 +138,7 @@ class CopyCheck:
         if stamp_ms(tombstone.changed) > self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS:
             return True
         query = GetDelivery(bucket=bucket, slot=tombstone.slot)
-        delivery = await self._meta.read_key(bucket, tombstone.slot.key, query, deadline=self._soon())
+        delivery = await self._meta.read_key(bucket, tombstone.slot.key, query, deadline=self._new_deadline())
         return len(delivery.reached) < len(delivery.filters)
 
     async def _require_feeds_ended(self, asker: Region, bucket: str) -> None:
@@ -146,7 +146,7 @@ class CopyCheck:
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         follows = self._meta.view.replication(bucket).holds(asker)
         for group in self._meta.holders(bucket):
-            share = (await shares_of(self._meta, group, bucket=bucket, deadline=self._soon())).get(bucket)
+            share = (await shares_of(self._meta, group, bucket=bucket, deadline=self._new_deadline())).get(bucket)
             follows = follows or share is None or any(feed.region == asker.number for feed in share.feeds)
         if follows:
             raise Unavailable(
@@ -156,7 +156,7 @@ class CopyCheck:
     async def _require_full_copy(self, asker: Region, name: str, identity: int) -> None:
         if asker.witness:
             raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
-        row = (await self._meta.read(GetBucket(name=name), deadline=self._soon())).bucket
+        row = (await self._meta.read(GetBucket(name=name), deadline=self._new_deadline())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
         if view.shared_bucket(name) != identity:
             notes = view.bucket_notes(name, identity)
@@ -168,7 +168,7 @@ class CopyCheck:
         if not settings.holds_all(own) or open_seeding(view, own, settings, name) or drop_job(view, name):
             raise Conflict(NOT_WHOLE, f"region {own.name} does not have a full copy of bucket {name} yet")
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
 
 

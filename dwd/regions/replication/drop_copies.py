@@ -67,7 +67,7 @@ class DropCopiesKind:
             raise InvalidArgument("job.arguments", "the job takes one argument: bucket")
         bucket, holders = arguments["bucket"], await self._find_full_replicas(arguments["bucket"])
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
-        if await backlogs(self._meta, bucket=bucket, deadline=self._soon()):
+        if await backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
             raise _copies_needed_error(f"changes to bucket {bucket} are still being replicated")
         for holder in holders:
             await self._ask(holder, bucket, ())
@@ -115,10 +115,10 @@ class DropCopiesKind:
 
     async def copies(self, bucket: str) -> int:
         """Returns the number of the bucket's versions stored in this region."""
-        return sum([row.objects async for row in usage(self._meta, [bucket], deadline=self._soon())])
+        return sum([row.objects async for row in usage(self._meta, [bucket], deadline=self._new_deadline())])
 
     async def _find_full_replicas(self, bucket: str) -> list[Region]:
-        await self._meta.refresh_view(deadline=self._soon())
+        await self._meta.refresh_view(deadline=self._new_deadline())
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or not view.shared_bucket(bucket):
             raise NotFound("objects.no_such_bucket", f"shared bucket {bucket[:64]!r} not found")
@@ -183,7 +183,7 @@ class DropCopiesKind:
         for group, command in drops(self._meta.view, bucket, copies).items():
             await job.shard(group, command)
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
 
 

@@ -83,7 +83,7 @@ class HorizonCheck:
         request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=doubts)
         peers = filter(view.replication(offer.bucket).holds_all, federation.peers())
         return await _collect_rejections(
-            self._links, [peer for peer in peers if peer.number != sender.number], request, self._soon()
+            self._links, [peer for peer in peers if peer.number != sender.number], request, self._new_deadline()
         )
 
     async def _answer(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
@@ -97,12 +97,12 @@ class HorizonCheck:
         slots: list[Slot] = []
         for group, doubts in by_group.items():
             query = FindEntries(bucket=bucket, slots=tuple(doubt.slot for doubt in doubts))
-            answer = await self._meta.read_group(group, query, deadline=self._soon())
+            answer = await self._meta.read_group(group, query, deadline=self._new_deadline())
             known = {entry.slot for entry in answer.entries}
             slots += [doubt.slot for doubt in doubts if doubt.slot not in known and doubt.vouched < answer.horizon]
         return DoubtsAnswer(slots=tuple(slots))
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + ASK_SECONDS
 
 

@@ -108,7 +108,7 @@ class LagWatch:
         """Exports the gauges while the context is open. Each node reports the whole region, so aggregate with max."""
         with ExitStack() as stack:
             for instrument, pick in _GAUGES.items():
-                stack.callback(instrument.watch(partial(self._reading, pick)))
+                stack.callback(instrument.watch(partial(self._build_reading, pick)))
             stack.callback(_STALENESS.watch(lambda: self.age_seconds if self._by_region else ()))
             yield
 
@@ -139,5 +139,5 @@ class LagWatch:
         backlogs = await shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
         return _Scan(position=position, control=control, began=now, backlogs=tuple(backlogs))
 
-    def _reading(self, pick: Callable[[Lag], float]) -> Reading:
+    def _build_reading(self, pick: Callable[[Lag], float]) -> Reading:
         return [(pick(lag), {"region": name}) for name, lag in self._by_region.items()]

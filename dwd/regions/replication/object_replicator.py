@@ -154,12 +154,17 @@ class ObjectReplicator:
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
         """Sends a block that the shard's leader delegated. Raises DwError if it cannot be read or sent."""
-        piece = await payload_codec.read_piece(self.context, order.placed, deadline=self._soon())
+        piece = await payload_codec.read_piece(self.context, order.placed, deadline=self._new_deadline())
         return await self._send_piece(order, piece)
 
     async def _send_conflict_resolution(self, tombstone: Offered, *, forced: bool) -> Acknowledgement:
         tombstone, withheld = await replacements.withhold(
-            self.context.meta, self.row.name, tombstone, self.region.number, forced=forced, deadline=self._soon()
+            self.context.meta,
+            self.row.name,
+            tombstone,
+            self.region.number,
+            forced=forced,
+            deadline=self._new_deadline(),
         )
         (answer,) = await self._ask([tombstone])
         return withheld if answer.reception is Reception.WANTED else answer
@@ -304,7 +309,7 @@ class ObjectReplicator:
 
     async def _read(self, placed: PlacedBlock) -> Piece | Acknowledgement:
         try:
-            return await payload_codec.read_piece(self.context, placed, deadline=self._soon())
+            return await payload_codec.read_piece(self.context, placed, deadline=self._new_deadline())
         except InvariantViolation:
             raise
         except DwError as error:  # repair may have moved the block, or will repair it
@@ -312,9 +317,9 @@ class ObjectReplicator:
 
     async def _read_version(self, slot: Slot, offset: int) -> Parcel | None:
         meta, query = self.context.meta, GetParcel(bucket=self.row.name, slot=slot, offset=offset)
-        return (await meta.read_key(self.row.name, slot.key, query, deadline=self._soon())).parcel
+        return (await meta.read_key(self.row.name, slot.key, query, deadline=self._new_deadline())).parcel
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self.context.clock.monotonic() + LOCAL_SECONDS
 
     def _transfer_deadline(self) -> float:

@@ -119,7 +119,7 @@ class RemoteVersion:
             deadline = self.room.soon(SLOW_LINK_SECONDS)
             try:
                 async with self.room.holding(self.blocks.bytes_max, deadline=deadline, line=self.version):
-                    data = (await self._from(position, unsealer))[: wanted.end - position]
+                    data = (await self._read_block_from(position, unsealer))[: wanted.end - position]
                     position, first_failed = position + len(data), math.inf
                     self.began.set()
                     yield data
@@ -138,7 +138,7 @@ class RemoteVersion:
         request = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
         await until_taken(partial(self.links.ask, self.lender, request, deadline=self.deadline))
 
-    async def _from(self, position: int, unsealer: Unsealer) -> memoryview:
+    async def _read_block_from(self, position: int, unsealer: Unsealer) -> memoryview:
         """Returns the bytes from `position` to the end of their block."""
         deadline = self.context.clock.monotonic() + REACH_SECONDS
         reply = await self.links.ask(self.lender, LendBlock(version=self.version, offset=position), deadline=deadline)

@@ -77,17 +77,17 @@ class ReadThroughServer:
     async def _serve_version(self, asking: Region, ask: LendVersion) -> Offered:
         meta, row = self._meta, bucket_asked_for(self._meta.view, asking, ask.bucket, ask.identity)
         parcel, query = await self._read_version(ask, 0), GetDelivery(bucket=ask.bucket, slot=ask.slot)
-        delivery = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
+        delivery = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._new_deadline())
         if asking.number not in {*delivery.reached, *delivery.refused, *delivery.left_out}:
             queue_entry = Debt(slot=ask.slot, changed=parcel.entry.changed, due_unix_ms=0)
-            await owe(meta, ask.bucket, asking.number, [queue_entry], deadline=self._soon())
+            await owe(meta, ask.bucket, asking.number, [queue_entry], deadline=self._new_deadline())
         return payload_codec.offered(self._context.keys, row, parcel, parcel.entry.changed)
 
     async def _serve_block(self, asking: Region, ask: LendBlock) -> LentBlock:
         row, blocks = await self._find_permitted(asking, ask.version, max(ask.offset, 0))
         replicator, placed = self._replicator(asking, row), blocks[0]
         async with replicator.reserve(placed.content.length, LendBlock):
-            piece = await payload_codec.read_piece(self._context, placed, deadline=self._soon())
+            piece = await payload_codec.read_piece(self._context, placed, deadline=self._new_deadline())
             await replicator.throttle.admit(asking.number, len(piece.data))
         ends = tuple(block.end for block in blocks)
         return LentBlock(piece=piece, offset=placed.offset, within=placed.within, salt=placed.salt, block_ends=ends)
@@ -103,7 +103,7 @@ class ReadThroughServer:
         is_deleted = view.bucket(version.bucket) is None or view.shared_bucket(version.bucket) != version.identity
         if is_deleted and federation and (row := self._pins.find_bucket(version, caller.number)):
             require_exchange(federation.own, caller)
-            if placed := await self._pins.find_block(version, offset, self._soon()):
+            if placed := await self._pins.find_block(version, offset, self._new_deadline()):
                 return row, (placed,)
         row = bucket_asked_for(view, caller, version.bucket, version.identity)
         blocks = await self._find_blocks(version, offset)
@@ -119,28 +119,28 @@ class ReadThroughServer:
             if not self._pins.renew(version) and (len(blocks) > 1 or blocks[0].end - offset > REMOTE_KEPT_BYTES):
                 await self._pin(version)
         except Unavailable:
-            if (pinned := await self._pins.find_block(version, offset, self._soon())) is None:
+            if (pinned := await self._pins.find_block(version, offset, self._new_deadline())) is None:
                 raise
             return (pinned,)
         return blocks
 
     async def _pin(self, version: LendVersion) -> None:
         query = GetObject(bucket=version.bucket, key=version.slot.key, version=version.slot.name, limit=BLOCKS_PER_LOOK)
-        answer = await self._meta.read(query, deadline=self._soon())
+        answer = await self._meta.read(query, deadline=self._new_deadline())
         _ = await self._read_version(version, 0)  # shows that the answer is of the same write
         if answer.object is not None:
             await self._pins.add(version, answer.object, answer)
 
     async def _read_version(self, ask: LendVersion, offset: int) -> Parcel:
         meta, query = self._meta, GetParcel(bucket=ask.bucket, slot=ask.slot, offset=offset)
-        answer = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._soon())
+        answer = await meta.read_key(ask.bucket, ask.slot.key, query, deadline=self._new_deadline())
         if answer.parcel is None or answer.parcel.entry.register.dot != ask.dot:
             raise Unavailable(
                 "objects.changed_meanwhile", "the object was replaced while it was being read", hint="retry the read"
             )
         return answer.parcel
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._context.clock.monotonic() + LOCAL_SECONDS
 
 

@@ -99,7 +99,9 @@ class Receiver:
             current = local[item.slot].register if item.slot in local else None
             try:
                 await self._resend_resolution(sender, row, item, local.get(item.slot), deadline)
-                answers[index] = rejections.get(item.slot) or await self._take(sender, row, item, current, deadline)
+                answers[index] = rejections.get(item.slot) or await self._receive_change(
+                    sender, row, item, current, deadline
+                )
             except InvariantViolation:
                 raise
             except DwError as error:
@@ -176,7 +178,7 @@ class Receiver:
             raise Unavailable("geo.dropping", f"the region is dropping its earlier copies of bucket {name}")
         return view.bucket(name) if identity and view.shared_bucket(name) == identity else None
 
-    async def _take(
+    async def _receive_change(
         self, sender: Region, row: BucketRow, one: Offered, here: Register | None, deadline: float
     ) -> Acknowledgement:
         await partial.owe_what_followed(self._meta, row.name, sender, one, deadline=deadline)

@@ -80,7 +80,7 @@ class SeedWatch:
                 marks[ask] = self._marks.get(ask, {})
                 if await self._has_ended(ask, settings.lenders(federation, seeding=True), marks[ask], unreachable):
                     await self._meta.set_bucket_document(
-                        row.name, SEEDED, seeding.encode(), fenced=False, deadline=self._soon()
+                        row.name, SEEDED, seeding.encode(), fenced=False, deadline=self._new_deadline()
                     )
             await asyncio.sleep(0)
         self._marks, self._quiet_at = marks, -1 if marks else control
@@ -94,7 +94,7 @@ class SeedWatch:
         for region in (source for source in sources if source.number not in unreachable):
             try:
                 marked = replace(ask, mark=marks.get(region.number, 0))
-                answers.append(await self._links.ask(region, marked, deadline=self._soon()))
+                answers.append(await self._links.ask(region, marked, deadline=self._new_deadline()))
                 marks[region.number] = answers[-1].mark
             except InvariantViolation:
                 raise
@@ -105,7 +105,7 @@ class SeedWatch:
         return all(reply.sent for reply in complete or answers) and bool(complete or len(answers) == len(sources))
 
     async def _answer(self, asking: Region, ask: AskSeeded) -> SeededAnswer:
-        meta, view, deadline = self._meta, self._meta.view, self._soon()
+        meta, view, deadline = self._meta, self._meta.view, self._new_deadline()
         row, federation = bucket_asked_for(view, asking, ask.bucket, ask.identity), view.federation()
         settings = view.replication(row.name)
         if federation is None or settings.seeding(asking, ask.identity) != ask.seeding:
@@ -121,5 +121,5 @@ class SeedWatch:
         sent = not any(backlog.region == asking.number and backlog.oldest <= mark for backlog in pending)
         return SeededAnswer(mark=mark if seeded else 0, sent=sent, whole=seeded and settings.holds_all(federation.own))
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

@@ -102,7 +102,9 @@ async def _offer_page(replicator: ObjectReplicator, cursor: Stamp, page: FeedAns
     for parcel, answer in zip(page.parcels, await replicator.offer(page.parcels), strict=True):
         if answer.reception is not Reception.TAKEN:
             earliest = clock.unix_ms() + (0 if parcel.entry.source == HERE else RELAY_MS)
-            retries.append(_again(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest))
+            retries.append(
+                _schedule_retry(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest)
+            )
     if cursor < page.sifted:
         retries = await vouch_for(replicator, retries, page.sifted)
     return AdvanceFeed(bucket=bucket, region=region, after=cursor, until=page.until, owed=tuple(retries))
@@ -170,13 +172,15 @@ async def _send_batch(
     await for_each_concurrent(wanted, send, at_once=min(len(wanted), SMALL_AT_ONCE))
     delivered = tuple(item for item, answer in answers.items() if answer.reception is Reception.TAKEN)
     retries = tuple(
-        _again(item, ack, clock.unix_ms()) for item, ack in answers.items() if ack.reception is not Reception.TAKEN
+        _schedule_retry(item, ack, clock.unix_ms())
+        for item, ack in answers.items()
+        if ack.reception is not Reception.TAKEN
     )
     settle = SettleDebts(bucket=bucket, region=region, paid=delivered, owed=retries)
     await meta.shard(group, settle, deadline=clock.monotonic() + LOCAL_SECONDS)
 
 
-def _again(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) -> Debt:
+def _schedule_retry(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) -> Debt:
     """Returns the queue entry with the time and the reason of its next attempt."""
     age_ms = earliest_unix_ms - stamp_ms(debt.changed)
     awaits_key = any(code in answer.reason for code in KEY_REFUSALS)

@@ -186,14 +186,14 @@ class Sender:
         if self._fence[0] != fence.name:
             self._fence = (fence.name, self._clock.monotonic() + COUNT_SECONDS)
         if self._clock.monotonic() >= self._fence[1]:
-            await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._soon())
+            await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._new_deadline())
         return True
 
     async def _read(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
         position, cached = self._meta.position(group), self._shares.get(group)
         if cached is not None and cached[0] == position:
             return cached
-        return position, await shard_config.shares_of(self._meta, group, deadline=self._soon())
+        return position, await shard_config.shares_of(self._meta, group, deadline=self._new_deadline())
 
     async def _read_control(self) -> None:
         view, federation = self._meta.view, self._meta.view.federation()
@@ -233,7 +233,7 @@ class Sender:
 
         It reads the control group directly, since a stale view could make the shard forget an existing bucket.
         """
-        row = (await self._meta.read(GetBucket(name=bucket), deadline=self._soon())).bucket
+        row = (await self._meta.read(GetBucket(name=bucket), deadline=self._new_deadline())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or view.bucket(bucket) != row:
             self._wanted_stale = True
@@ -241,7 +241,7 @@ class Sender:
         wanted = None if row is None else shard_config.wanted_share(view, federation, row)
         command = shard_config.next_step(share, wanted, self._clock.unix_ms())
         if command is not None:
-            await self._meta.shard(group, command, deadline=self._soon())
+            await self._meta.shard(group, command, deadline=self._new_deadline())
         return command is not None
 
     def _pending_routes(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
@@ -309,5 +309,5 @@ class Sender:
         seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS
         return self._clock.monotonic() < min(began + seconds, self._scheduled_at + PAUSED_SECONDS)
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

@@ -101,7 +101,7 @@ class Trees:
     async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
         """Returns the leaves of the given branches, or all branch nodes if none is given."""
         self._check(bucket, identity, fits=len(branches) <= FANOUT)
-        query, deadline = SumTree(bucket=bucket, identity=identity, branches=branches), self._soon()
+        query, deadline = SumTree(bucket=bucket, identity=identity, branches=branches), self._new_deadline()
         total: tuple[TreeNode, ...] = ()
         for group in self._meta.holders(bucket):
             answer = await self._meta.read_group(group, query, deadline=deadline)
@@ -113,7 +113,7 @@ class Trees:
         self._check(ask.bucket, ask.identity, fits=len(ask.leaves) <= LEAVES)
         require_holders(self._meta.view, ask.bucket, other)
         query = SurveyLeaves(bucket=ask.bucket, region=other.number, leaves=ask.leaves, after=ask.after)
-        page, deadline = SightingsAnswer(sightings=(), more=False), self._soon()
+        page, deadline = SightingsAnswer(sightings=(), more=False), self._new_deadline()
         for group in self._meta.holders(ask.bucket):
             answer = await self._meta.read_group(group, query, deadline=deadline)
             merged = sorted((*page.sightings, *answer.sightings), key=lambda entry: place_of(entry.slot))
@@ -134,13 +134,13 @@ class Trees:
         """Queues the slots for sending. They are never forced, so what was deleted long ago does not come back."""
         self._check(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
-        entries = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._soon())
+        entries = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._new_deadline())
         now, revived = self._clock.unix_ms(), self._meta.view.bucket_revived(ask.bucket, ask.identity)
         retries = []
         for slot, entry in entries.items():
             reason = OUTLIVED_BUCKET.reason if entry.changed < revived and not entry.register.deleted else ""
             retries.append(Debt(slot=slot, changed=entry.changed, due_unix_ms=now, reason=reason))
-        await owe(self._meta, ask.bucket, other.number, retries, deadline=self._soon())
+        await owe(self._meta, ask.bucket, other.number, retries, deadline=self._new_deadline())
         return TAKEN
 
     async def _root(self, other: Region, ask: CompareRoot) -> RootAnswer:
@@ -159,7 +159,7 @@ class Trees:
         if not identity or self._meta.view.shared_bucket(bucket) != identity:
             raise unknown_bucket(bucket)
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
 
 

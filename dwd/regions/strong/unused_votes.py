@@ -52,14 +52,14 @@ class UnusedVotes:
 
     def refusal(self, pact: Pact) -> PermissionDenied | None:
         """Returns the error for a new key, if the bucket has reached its limit."""
-        if not 0 < self._limit(pact) <= self._rows(pact):
+        if not 0 < self._limit(pact) <= self._read_row_count(pact):
             return None
         return PermissionDenied("meta.quota_exceeded", self._describe_count(pact), hint=_REMEDY)
 
     def warnings(self) -> Iterator[str]:
         """Yields a line for each bucket that has used half of its limit, or of DEFAULT_ROWS without a limit."""
         for pact in self._strong_configs():
-            if 2 * self._rows(pact) >= (self._limit(pact) or DEFAULT_ROWS):
+            if 2 * self._read_row_count(pact) >= (self._limit(pact) or DEFAULT_ROWS):
                 yield f"{self._describe_count(pact)}: {_REMEDY}"
 
     async def count(self, pact: Pact, deadline: float) -> None:
@@ -93,16 +93,16 @@ class UnusedVotes:
             await self._counts.remove(name)
 
     async def _store_count(self, pact: Pact, rows: int) -> None:
-        if rows != self._rows(pact):
+        if rows != self._read_row_count(pact):
             await self._counts.put(_record_name(pact), Counted(rows=rows))
 
-    def _rows(self, pact: Pact) -> int:
+    def _read_row_count(self, pact: Pact) -> int:
         records = self._counts.known(self._meta.view, _record_name(pact))
         return next((record.value.rows for record in records if record.name == _record_name(pact)), 0)
 
     def _describe_count(self, pact: Pact) -> str:
         limit = f", and rejects new keys at {self._limit(pact)}" if self._limit(pact) else ""
-        return f"the strong bucket {pact.bucket} tracks {counted(self._rows(pact), 'deleted key')}{limit}"
+        return f"the strong bucket {pact.bucket} tracks {counted(self._read_row_count(pact), 'deleted key')}{limit}"
 
     def _limit(self, pact: Pact) -> int:
         """Returns the bucket's limit on deleted keys, or 0 if neither the setting nor a quota applies."""

@@ -118,7 +118,7 @@ class VoteRecovery:
             await self._for_remaining_voters(pact, state, self._request_recount)
             await self._for_remaining_voters(pact, state, self._copy_votes)
             state.trouble = ""
-            if not self._left(pact, state):
+            if not self._list_remaining_voters(pact, state):
                 await self._quorums.mark(pact, PactMark.VOUCHED)
                 state.sure = True
 
@@ -134,7 +134,7 @@ class VoteRecovery:
             return True
         return False
 
-    def _left(self, pact: Pact, recall: _RecoveryState) -> list[Region]:
+    def _list_remaining_voters(self, pact: Pact, recall: _RecoveryState) -> list[Region]:
         federation = self._quorums.federation()
         done = {federation.own.number, *recall.done}
         return [region for region in bucket_config.voters(federation.charter, pact) if region.number not in done]
@@ -142,7 +142,7 @@ class VoteRecovery:
     async def _for_remaining_voters(
         self, pact: Pact, state: _RecoveryState, step: Callable[[Pact, _RecoveryState, Region], Awaitable[None]]
     ) -> None:
-        remaining = self._left(pact, state)
+        remaining = self._list_remaining_voters(pact, state)
 
         async def run_step(region: Region) -> None:
             try:

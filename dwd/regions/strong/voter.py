@@ -40,7 +40,7 @@ class Voter:
         self._quorums.serve(AskVote, self._report_vote)
         self._quorums.serve(AskToVote, self._vote)
         self._quorums.serve(AskToEnact, self._apply_chosen)
-        self._quorums.serve(AskNews, self._news)
+        self._quorums.serve(AskNews, self._serve_news)
         self._quorums.serve(AskMemory, self._report_readiness)
         self._quorums.serve(AskToRecount, self._recount)
         self._quorums.serve(AskVotes, self._list_votes)
@@ -64,7 +64,7 @@ class Voter:
             await self._quorums.require_founded(pact)
         return VoterReply(granted=(await self._meta.keyed(request.command, deadline=self._quorums.soon())).existed)
 
-    async def _news(self, asking: Region, request: AskNews) -> NewsPage:
+    async def _serve_news(self, asking: Region, request: AskNews) -> NewsPage:
         query, deadline = request.query, self._quorums.soon()
         await self._memory.require(self._admit(asking, request, query.bucket, query.era))
         for group, shown in by_shard(self._meta, query.bucket, request.shown).items():

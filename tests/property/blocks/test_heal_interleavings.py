@@ -230,14 +230,14 @@ async def breaks(path: Path, seeds: int) -> bool:
 
 def delete_before_commit(patch: pytest.MonkeyPatch) -> None:
     """Repair removes the old copies before the row changed."""
-    left = Repairer._left
+    left = Repairer._find_replaced_copies
 
     async def hasty(self: Repairer, *arguments: Any) -> Any:
         found = await left(self, *arguments)
         await self._forget(found)
         return found
 
-    patch.setattr(Repairer, "_left", hasty)
+    patch.setattr(Repairer, "_find_replaced_copies", hasty)
 
 
 def silence_is_success(patch: pytest.MonkeyPatch) -> None:

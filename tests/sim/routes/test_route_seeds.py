@@ -81,7 +81,7 @@ def test_route_is_kept_when_its_open_connection_works_and_a_new_one_is_only_late
             await asyncio.sleep(1.2 if route == DIRECT else 0.02)  # a lost SYN costs a second
             return connects or route != DIRECT
 
-        routes._answers = answers
+        routes._probe_route = answers
         await leave(routes, permutations(NODES, 2), missed=(B, C, D), seconds=3)
         assert len(routes.detours()) == detours
         assert routes.has_poor_links()

@@ -59,6 +59,6 @@ def test_formulas_are_guarded_and_nothing_else_changes() -> None:
 
 def test_one_formula_does_not_cost_a_call_for_every_other_cell() -> None:
     rows = 'a - b,-5,,"c, ""d""",2026-01-01\r\n' * 1_000
-    with patch.object(spreadsheets, "_guarded", wraps=spreadsheets._guarded) as guard:
+    with patch.object(spreadsheets, "_escape_field", wraps=spreadsheets._escape_field) as guard:
         assert guarded_csv(f"{rows}=1\r\n{rows}") == f"{rows}'=1\r\n{rows}"
     assert guard.call_count < 100

@@ -330,7 +330,7 @@ async def test_a_slow_node_is_not_silent_when_it_answers_somebody() -> None:
             for _ in range(4):
                 TIME.advance(SILENT_SECONDS / 2)
                 _ = await peers.propose(SERVER, GROUP, said("x"), deadline=soon())
-                peers._links.to(SERVER)._look()
+                peers._links.to(SERVER)._fail_unresponsive()
             assert not slow.done()
             groups.gate.set()
         assert isinstance(slow.result(), Receipt)
@@ -345,7 +345,7 @@ async def test_an_overloaded_node_is_waited_for_while_its_frames_arrive() -> Non
             slow = tasks.create_task(peers.propose(SERVER, GROUP, said("wait"), deadline=soon()))
             await until(lambda: groups.waiting == 1)
             TIME.advance(2 * SILENT_SECONDS)
-            peers._links.to(SERVER)._look()
+            peers._links.to(SERVER)._fail_unresponsive()
             groups.gate.set()
         assert isinstance(slow.result(), Receipt)
     for _ in range(HEARD_LOOKS):

@@ -174,7 +174,7 @@ class Verifier:
             end = self._records(lines, at) if self._line and not self._closed else at
             if end == at:
                 self._line += 1
-                self._other(lines[at])
+                self._check_non_record_line(lines[at])
                 end += 1
             self._file.update(b"\n".join(lines[at:end]) + b"\n")
             at = end
@@ -188,7 +188,7 @@ class Verifier:
             raise Broken(Fault.MALFORMED, self._line + 1, "unexpected data after the signed last line")
         summary, newest = self._summary, max(self._anchors, default=0)
         if self._anchors and not (self._partial or summary.proof or 0 <= self._root - newest < summary.roots):
-            raise self._broken(Fault.TRUNCATED, f"root {newest} is anchored, but missing from the file")
+            raise self._error(Fault.TRUNCATED, f"root {newest} is anchored, but missing from the file")
         summary.unchecked = len(self._anchors) - (summary.anchors or 0)
         return summary
 
@@ -211,12 +211,12 @@ class Verifier:
                 joined = b"".join(texts) if escaped or masked is line else b"".join(texts).replace(_MASK, b'"')
                 encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + joined
             except (ValueError, struct.error):
-                raise self._broken(Fault.MALFORMED, f"record {sequence} has an invalid text field") from None
+                raise self._error(Fault.MALFORMED, f"record {sequence} has an invalid text field") from None
             leaf = sha256(encoded).digest()
             if leaf != a2b_hex(claimed):
-                raise self._broken(Fault.HASH_MISMATCH, f"record {sequence} does not match its hash")
+                raise self._error(Fault.HASH_MISMATCH, f"record {sequence} does not match its hash")
             if sequence != self._sequence + 1 or chain[16:] != self._hash:
-                self._leap(sequence, chain[16:])
+                self._check_gap(sequence, chain[16:])
             self._sequence, self._hash = sequence, leaf
             self._summary.records += 1
             if kept is not None:
@@ -229,17 +229,17 @@ class Verifier:
             peaks.append(leaf)
         return len(lines)
 
-    def _leap(self, sequence: int, previous: bytes) -> None:
+    def _check_gap(self, sequence: int, previous: bytes) -> None:
         """Judges a record that does not follow from the one before. Only the first may, and those of a selection."""
         summary = self._summary
         if (summary.proof and not summary.records) or (summary.selection and sequence > self._sequence + 1):
             return
         if sequence != self._sequence + 1:
-            raise self._broken(Fault.SEQUENCE_GAP, f"found record {sequence}, expected {self._sequence + 1}")
+            raise self._error(Fault.SEQUENCE_GAP, f"found record {sequence}, expected {self._sequence + 1}")
         if summary.records or (sequence == 1 and previous != _GENESIS):
-            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"record {sequence} does not link to the previous record")
+            raise self._error(Fault.CHAIN_LINK_BROKEN, f"record {sequence} does not link to the previous record")
 
-    def _other(self, line: bytes) -> None:
+    def _check_non_record_line(self, line: bytes) -> None:
         summary = self._summary
         if self._line == 1 and (found := _HEADER.fullmatch(line)):
             summary.cluster, summary.first, summary.last = found[1].decode(), int(found[2]), int(found[3])
@@ -249,15 +249,15 @@ class Verifier:
             summary.proof = True
             self._path = [a2b_hex(found[1][at : at + 64]) for at in range(0, len(found[1]), 64)]
         elif self._line == 1:
-            raise self._broken(Fault.MALFORMED, f"this is not a JSON Lines export of format {FORMAT!r}")
+            raise self._error(Fault.MALFORMED, f"this is not a JSON Lines export of format {FORMAT!r}")
         elif self._closed:
-            raise self._broken(Fault.MALFORMED, "unexpected data after the signed last line")
+            raise self._error(Fault.MALFORMED, "unexpected data after the signed last line")
         elif found := _ROOT.fullmatch(line):
             self._signed_root(found)
         elif not summary.proof and (found := _CLOSING.fullmatch(line)):
             self._close(a2b_hex(found[1]), a2b_hex(found[2]))
         else:
-            raise self._broken(Fault.MALFORMED, "the line is neither a record nor a root")
+            raise self._error(Fault.MALFORMED, "the line is neither a record nor a root")
 
     def _signed_root(self, found: re.Match[bytes]) -> None:
         summary, number, first, last = self._summary, int(found[1]), int(found[3]), int(found[4])
@@ -271,10 +271,10 @@ class Verifier:
             self._link(number, first, last, previous)
             # Of a root that began before the file there is only its head, to which the chain leads.
             if head != self._hash or (first >= summary.first and tree != _tree_root(self._peaks)):
-                raise self._broken(Fault.MERKLE_ROOT_MISMATCH, f"root {number} does not match the records")
+                raise self._error(Fault.MERKLE_ROOT_MISMATCH, f"root {number} does not match the records")
         self._root, self._root_digest = number, sha256(message).digest()
         if self._anchors.get(number, {self._root_digest}) != {self._root_digest}:
-            raise self._broken(Fault.ANCHOR_MISMATCH, f"root {number} differs from its anchor: the log was rewritten")
+            raise self._error(Fault.ANCHOR_MISMATCH, f"root {number} differs from its anchor: the log was rewritten")
         if summary.anchors is not None:
             summary.anchors += number in self._anchors
         summary.roots, summary.rooted = summary.roots + 1, last
@@ -283,13 +283,13 @@ class Verifier:
 
     def _link(self, number: int, first: int, last: int, previous: bytes) -> None:
         if last != self._sequence or max(first, self._summary.first) != self._summary.rooted + 1:
-            raise self._broken(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, not the preceding records")
+            raise self._error(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, not the preceding records")
         if (self._root or first == 1) and (number, previous) != (self._root + 1, self._root_digest):
-            raise self._broken(Fault.CHAIN_LINK_BROKEN, f"root {number} does not link to root {self._root}")
+            raise self._error(Fault.CHAIN_LINK_BROKEN, f"root {number} does not link to root {self._root}")
 
     def _prove(self, first: int, last: int, tree: bytes) -> None:
         if self._summary.records != 1 or not first <= self._sequence <= last:
-            raise self._broken(Fault.SEQUENCE_GAP, "a proof must have one record, covered by its root")
+            raise self._error(Fault.SEQUENCE_GAP, "a proof must have one record, covered by its root")
         index, end, node = self._sequence - first, last - first, self._hash
         for sibling in self._path:
             if index & 1 or index == end:
@@ -300,25 +300,25 @@ class Verifier:
                 node = _parent(node, sibling)
             index, end = index >> 1, end >> 1
         if end or node != tree:
-            raise self._broken(Fault.MERKLE_ROOT_MISMATCH, f"the path does not lead from {self._sequence} to the root")
+            raise self._error(Fault.MERKLE_ROOT_MISMATCH, f"the path does not lead from {self._sequence} to the root")
         self._summary.first = self._summary.last = self._sequence
         self._closed = True
 
     def _close(self, digest: bytes, signature: bytes) -> None:
         self._require_signed(signature, CLOSING_PREFIX + digest, "the last line")
         if not self._summary.selection and self._sequence < self._summary.last:
-            raise self._broken(Fault.TRUNCATED, f"records {self._sequence + 1} to {self._summary.last} are missing")
+            raise self._error(Fault.TRUNCATED, f"records {self._sequence + 1} to {self._summary.last} are missing")
         if digest != self._file.digest():
-            raise self._broken(Fault.HASH_MISMATCH, "the file does not match its signed hash")
+            raise self._error(Fault.HASH_MISMATCH, "the file does not match its signed hash")
         self._closed = True
 
     def _require_signed(self, signature: bytes, message: bytes, what: str) -> None:
         try:
             self._key.verify(signature, message)
         except InvalidSignature:
-            raise self._broken(Fault.SIGNATURE_INVALID, f"{what} was altered, or signed with another key") from None
+            raise self._error(Fault.SIGNATURE_INVALID, f"{what} was altered, or signed with another key") from None
 
-    def _broken(self, fault: Fault, what: str) -> Broken:
+    def _error(self, fault: Fault, what: str) -> Broken:
         return Broken(fault, self._line, what)
 
 

@@ -150,12 +150,12 @@ class Volumes:
             self._unsynced_deletes[key] = self._unsynced_deletes.get(key, 0) + 1
 
         def on_durable(_: Sequence[Position]) -> None:
-            self._settle(to_delete)
+            self._release_unsynced_deletes(to_delete)
             for key in to_delete:
                 self._overlay[key] = None
 
         def roll_back() -> None:
-            self._settle(to_delete)
+            self._release_unsynced_deletes(to_delete)
             for key, place in old_places.items():
                 if place is not None:
                     self._overlay[key] = place
@@ -355,7 +355,7 @@ class Volumes:
         with self.open_files.reading(place.segment) as file:
             return read_range(file.read_at, key, place, offset, length)
 
-    def _settle(self, keys: Sequence[FragmentKey]) -> None:
+    def _release_unsynced_deletes(self, keys: Sequence[FragmentKey]) -> None:
         for key in keys:
             left = self._unsynced_deletes.pop(key, 1) - 1
             if left:

@@ -131,7 +131,7 @@ class Movement:
 
     @cached_property
     def moved_bytes(self) -> int:
-        return self._moved[0]
+        return self._measure_movement[0]
 
     @cached_property
     def least_bytes(self) -> int:
@@ -152,7 +152,7 @@ class Movement:
 
     @cached_property
     def moved_slots(self) -> int:
-        return self._moved[1]
+        return self._measure_movement[1]
 
     @cached_property
     def survivals(self) -> tuple[Survival, ...]:
@@ -194,7 +194,7 @@ class Movement:
         return Survival(profile=profile, before=before, during=during, at_worst=mixed.least(during), after=after)
 
     @cached_property
-    def _moved(self) -> tuple[int, int]:
+    def _measure_movement(self) -> tuple[int, int]:
         total = slots = 0
         weights = self._bytes_of_ranks
         for old, new in self._iter_placements(self._width):

@@ -81,7 +81,7 @@ class Planner:
             self._underfull_count = sum(have < low for have, low in zip(self._used, self._lower, strict=True))
             for partition in range(self._partitions):
                 if self._lists[partition][rank] == NONE:
-                    self._take(partition, rank, self._choose(partition, rank))
+                    self._assign_device(partition, rank, self._choose(partition, rank))
             self._balance(rank)
         return self._lists
 
@@ -89,7 +89,7 @@ class Planner:
         for partition, kept in enumerate(self._kept):
             device = kept[rank]
             if device != NONE and self._fits(partition, rank, device):
-                self._take(partition, rank, device)
+                self._assign_device(partition, rank, device)
 
     def _choose(self, partition: int, rank: int) -> int:
         """Picks a device for an open slot, preferring few displaced entries, then devices below their share."""
@@ -284,9 +284,9 @@ class Planner:
 
     def _replace(self, partition: int, rank: int, giver: int, taker: int) -> None:
         self._release(partition, giver)
-        self._take(partition, rank, taker)
+        self._assign_device(partition, rank, taker)
 
-    def _take(self, partition: int, rank: int, device: int) -> None:
+    def _assign_device(self, partition: int, rank: int, device: int) -> None:
         self._lists[partition][rank] = device
         self._hold(partition, device)
 

@@ -58,8 +58,8 @@ def answer(reader: Reader, query: Query[Any]) -> Any:
 def _head(reader: Reader) -> TrailHead:
     row = audit_log_row(reader)
     newest = reader.row("SELECT * FROM chunks ORDER BY first DESC LIMIT 1")
-    if (row.first - 1 if newest is None else newest[0] + len(_checked(reader, row, newest)[0]) - 1) != row.last:
-        raise _broken(row.last)
+    if (row.first - 1 if newest is None else newest[0] + len(_verify_chunk(reader, row, newest)[0]) - 1) != row.last:
+        raise _build_chain_error(row.last)
     (index,) = reader.row("SELECT log_index FROM position") or (0,)
     signed = root_numbered(reader, row.signed)
     return TrailHead(
@@ -117,11 +117,11 @@ class _Selector:
     def _scan_range(self) -> int:
         """Collects matches until a limit is reached, and returns the last sequence number examined."""
         if not self._filters:
-            return self._take(self._low, self._high) or self._end(self._low, self._high)
+            return self._collect_matches(self._low, self._high) or self._end(self._low, self._high)
         opened = 0
         for first, last in self._find_candidate_spans():
             low, high = max(first, self._low), min(last, self._high)
-            if full_at := self._take(low, high):
+            if full_at := self._collect_matches(low, high):
                 return full_at
             opened += last < self._query.last  # the newest span may have grown on another replica
             if opened == SPANS_READ_MAX:
@@ -135,18 +135,18 @@ class _Selector:
         """Returns the spans that may hold a match."""
         start = self._reader.row("SELECT max(first) FROM spans WHERE first <= ?", (self._low,))
         if start is None or start[0] is None:
-            raise _broken(self._low)
+            raise _build_chain_error(self._low)
         terms = [term_of(text.encode()) for field, text in self._wanted if field in INDEXED]
         order = "DESC" if self._query.newest_first else "ASC"
         statement = _SPANS.format(terms="AND instr(terms, ?) " * len(terms), order=order)
         bounds = (start[0], self._high, self._query.since_ms, self._until_ms)
         return list(self._reader.rows(statement, (*bounds, *terms, SPANS_READ_MAX + 1)))
 
-    def _take(self, low: int, high: int) -> int:
+    def _collect_matches(self, low: int, high: int) -> int:
         """Collects the matches in a range. Returns the sequence number at which the page became full, or 0."""
         start = self._reader.row("SELECT max(first) FROM chunks WHERE first <= ?", (low,))
         if start is None or start[0] is None:
-            raise _broken(low)
+            raise _build_chain_error(low)
         for chunk in self._reader.rows(_BY_ORDER[self._query.newest_first], (start[0], high)):
             if self._needle in chunk[4] and (full_at := self._collect_from_chunk(chunk, low, high)):
                 return full_at
@@ -154,7 +154,7 @@ class _Selector:
 
     def _collect_from_chunk(self, chunk: Row, low: int, high: int) -> int:
         first, stamp, node = chunk[:3]
-        events, hashes = _checked(self._reader, self._trail, chunk)
+        events, hashes = _verify_chunk(self._reader, self._trail, chunk)
         limit = min(self._query.limit, SELECTED_MAX)
         for index in range(max(low - first, 0), min(high - first + 1, len(events)))[:: self._step]:
             event = events[index]
@@ -179,11 +179,11 @@ class _Selector:
         )
 
 
-def _checked(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes], list[bytes]]:
+def _verify_chunk(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes], list[bytes]]:
     """Returns a chunk's events, and the hashes of the preceding record and of its own records. Raises Corrupt."""
     first, stamp, node, digest, joined = chunk
     if min(first, stamp, node) < 0:
-        raise _broken(first)
+        raise _build_chain_error(first)
     events, hashes = split_events(joined), [digest]
     for sequence, event in enumerate(events, first):
         digest = record_hash(sequence, stamp, node, digest, event)
@@ -193,9 +193,9 @@ def _checked(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes
         (trail.hash,) if after > trail.last else reader.row("SELECT previous FROM chunks WHERE first = ?", (after,))
     )
     if expected != (digest,) or len(hashes[0]) != len(digest):
-        raise _broken(first)
+        raise _build_chain_error(first)
     return events, hashes
 
 
-def _broken(sequence: int) -> Corrupt:
+def _build_chain_error(sequence: int) -> Corrupt:
     return Corrupt("audit.chain_broken", f"the hash chain is broken near record {sequence}", sequence=sequence)

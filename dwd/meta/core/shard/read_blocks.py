@@ -59,7 +59,7 @@ def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
         _OWNED + " INDEXED BY blocks_repair" + where + f" AND {bounds.own_rows(reader)} ORDER BY place, block LIMIT ?",
         (*_make_start_key(query.after, -1), limit + 1),
     )
-    return _page(reader, list(rows), limit)
+    return _build_page(reader, list(rows), limit)
 
 
 def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
@@ -69,7 +69,7 @@ def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
         " ORDER BY place, block LIMIT ?",
         (*_make_start_key(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
     )
-    return _page(reader, list(rows), limit)
+    return _build_page(reader, list(rows), limit)
 
 
 def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
@@ -138,7 +138,7 @@ def _make_start_key(after: BlockId, place: int) -> tuple[Value, Value]:
     return (placement_of(after), after) if after else (place, b"\xff" * 17)
 
 
-def _page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
+def _build_page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
     return BlockPageAnswer(
         blocks=_add_classes(reader, [_decode_owned(row) for row in rows[:limit]]), more=len(rows) > limit
     )

@@ -35,16 +35,16 @@ def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
             "meta.feed_truncated", "deletions after this cursor are no longer retained; start from the beginning"
         )
 
-    page = _page(reader, query.after, limit)
+    page = _read_page(reader, query.after, limit)
     more = len(page) == limit
     if more and page[0].changed == page[-1].changed:
-        page = [change for change in _page(reader, query.after, CHANGES_MAX) if change.changed == page[0].changed]
+        page = [change for change in _read_page(reader, query.after, CHANGES_MAX) if change.changed == page[0].changed]
     elif more:  # the last command may have changed more: it comes whole with the next page
         page = [change for change in page if change.changed != page[-1].changed]
     return ChangesAnswer(changes=tuple(page), next_after=page[-1].changed if page else query.after, more=more)
 
 
-def _page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
+def _read_page(reader: Reader, after: LogIndex, limit: int) -> list[Change]:
     own = bounds.own_rows(reader)
 
     def rows(statement: LiteralString) -> list[Row]:

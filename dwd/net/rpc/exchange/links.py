@@ -41,7 +41,7 @@ class Links(Generic[AskerT]):
         If the peer moved or the certificate was replaced, a new stream opens. The old one ends after its last response.
         """
         if self._poll_timer is None:
-            self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look)
+            self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._report_unresponsive)
         link = self._links.get((node, number))
         if link is not None and link[0].state is State.OPEN and not self._channels.moved(node, self._lane, link[1]):
             return link[0]
@@ -68,7 +68,7 @@ class Links(Generic[AskerT]):
         for client, _ in self._links.values():
             client.end(Unavailable("exchange.stopping", "this node is stopping"))
 
-    def _look(self) -> None:
+    def _report_unresponsive(self) -> None:
         """Reports unresponsive nodes, and reschedules itself while requests are pending."""
         has_pending = False
         for node, client in self.known():
@@ -76,4 +76,6 @@ class Links(Generic[AskerT]):
             has_pending |= silent_polls > 0
             if silent_polls >= (SILENT_LOOKS if client.has_answered or node in self._reopened else FIRST_LOOKS):
                 self._channels.suspect(node)
-        self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._look) if has_pending else None
+        self._poll_timer = (
+            asyncio.get_running_loop().call_later(LOOK_SECONDS, self._report_unresponsive) if has_pending else None
+        )

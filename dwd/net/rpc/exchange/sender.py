@@ -118,7 +118,7 @@ class OneWaySender(Generic[P, Message]):
                     await self._finish(carrier, reading)
                     return True
                 else:
-                    await watch.write(carrier, self._take())
+                    await watch.write(carrier, self._pop_bundle())
                     if seconds := self._pause():
                         await asyncio.sleep(seconds)
             return self._moved()
@@ -152,7 +152,7 @@ class OneWaySender(Generic[P, Message]):
                 await carrier.finish()
                 _ = await asyncio.wait({reading})
 
-    def _take(self) -> Message:
+    def _pop_bundle(self) -> Message:
         outbox = self._outbox
         self._send_forced = False
         items: list[P] = []

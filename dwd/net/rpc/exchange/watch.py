@@ -23,7 +23,7 @@ class StallWatch:
         """Writes to the carrier while timing the write."""
         self._since = self._loop.time()
         if self._timer is None:
-            self._timer = self._loop.call_later(self._seconds, self._look)
+            self._timer = self._loop.call_later(self._seconds, self._check_for_stall)
         try:
             await carrier.write(message)
         finally:
@@ -33,7 +33,7 @@ class StallWatch:
         if self._timer is not None:
             self._timer.cancel()
 
-    def _look(self) -> None:
+    def _check_for_stall(self) -> None:
         """Reports a stalled write, or reschedules the check. If no write is active, the next one restarts the timer."""
         self._timer = None
         since = self._since
@@ -41,6 +41,6 @@ class StallWatch:
             return
         left = since + self._seconds - self._loop.time()
         if left > 0:
-            self._timer = self._loop.call_later(left, self._look)
+            self._timer = self._loop.call_later(left, self._check_for_stall)
             return
         self._stalled(Unavailable("exchange.peer_stalled", f"the node has not read any data for {self._seconds:g} s"))

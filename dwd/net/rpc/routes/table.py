@@ -133,14 +133,14 @@ class Routes:
     def suspect(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
         """Schedules a test of the route to a node. `suddenly` shortens the backoff since the last test."""
         if node != self._own and self.channels.leads_to(node) is not None:
-            peer = self._watched(node)
+            peer = self._ensure_watched(node)
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
             peer.woken.set()
 
     async def test(self, node: NodeId) -> Route | None:
         """Tests the route to a node now, and changes it if need be. Returns None if none works. Raises NotFound."""
         _ = self._direct.address(node)
-        peer = self._watched(node)
+        peer = self._ensure_watched(node)
         await self._test(node, peer, suspected=False)
         return None if peer.failures else peer.route
 
@@ -152,7 +152,7 @@ class Routes:
             if peer.tunnel is not None:
                 await peer.tunnel.close()
 
-    def _watched(self, node: NodeId) -> _Peer:
+    def _ensure_watched(self, node: NodeId) -> _Peer:
         peer = self._peers.get(node) or self._peers.setdefault(node, _Peer())
         if peer.task is None or peer.task.done():
             with suppress(Unavailable):  # this node is stopping
@@ -177,7 +177,7 @@ class Routes:
             with suppress(TimeoutError):
                 async with asyncio.timeout(left if peer.is_suspected else None):
                     await peer.woken.wait()
-        self._take(node, peer, DIRECT)
+        self._switch_route(node, peer, DIRECT)
         del self._peers[node]
 
     async def _restore_direct_route(self, node: NodeId, peer: _Peer, tunnel: Tunnel) -> None:
@@ -186,9 +186,9 @@ class Routes:
         try:
             while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.leads_to(node) is not None:
                 await asyncio.sleep(RETURN_SECONDS)
-                successes = successes + 1 if await self._answers(node, DIRECT) else 0
+                successes = successes + 1 if await self._probe_route(node, DIRECT) else 0
             if peer.tunnel is tunnel:
-                self._take(node, peer, DIRECT, leave_seconds=TEST_SECONDS)
+                self._switch_route(node, peer, DIRECT, leave_seconds=TEST_SECONDS)
                 await asyncio.sleep(TEST_SECONDS)
         finally:
             await tunnel.close()
@@ -200,7 +200,7 @@ class Routes:
                 route = None
             is_new_route = route is not None and (peer.failures or route != peer.route)
             peer.failures, peer.tested_at = 0 if route else peer.failures + 1, self._clock.monotonic()
-            self._take(node, peer, route or DIRECT)
+            self._switch_route(node, peer, route or DIRECT)
             if peer.failures == 1:
                 with suppress(Unavailable):  # this node is stopping
                     _ = self._tasks.spawn(self._report_if_unreachable(node, peer), name=hex_id(node))
@@ -219,7 +219,7 @@ class Routes:
         async with Tasks("rpc.routes.test", log_failure) as tasks:
 
             def start_test(route: Route) -> asyncio.Task[bool]:
-                return tasks.spawn(self._answers(node, route, suspected=suspected), name="test")
+                return tasks.spawn(self._probe_route(node, route, suspected=suspected), name="test")
 
             first = start_test(present)
             tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
@@ -227,7 +227,7 @@ class Routes:
                 return present
             still_open = tasks.spawn(self._still_answers(node, ChannelKind.BULK, TEST_SECONDS), name="test")
             detour_works = tasks.spawn(self._is_working_detour(node, present), name="test")
-            routes, winner = (present, *self._others(node, present, peer.failures)), None
+            routes, winner = (present, *self._list_alternatives(node, present, peer.failures)), None
             while winner is None:
                 for route in routes:  # one is tried again once its intermediary is reached in another way
                     if (path := self._path(route)) not in paths:
@@ -251,7 +251,7 @@ class Routes:
                 return present
             return best
 
-    def _others(self, node: NodeId, present: Route, failures: int) -> list[Route]:
+    def _list_alternatives(self, node: NodeId, present: Route, failures: int) -> list[Route]:
         """Returns alternative routes, best first. Intermediaries rotate, since any of them may lack the link too."""
         troubled = {member for member, peer in self._peers.items() if peer.failures or peer.route != DIRECT}
         usable = [via for via in self._members() if via != self._own and node not in self._hops_of(Route(via=via))]
@@ -268,7 +268,7 @@ class Routes:
             yield route.via
             route = self._peers[route.via].route if route.via in self._peers else DIRECT
 
-    async def _answers(self, node: NodeId, route: Route, *, suspected: bool = False) -> bool:
+    async def _probe_route(self, node: NodeId, route: Route, *, suspected: bool = False) -> bool:
         try:
             async with AsyncExitStack() as stack:
                 if (tunnel := self._tunnel(node, route)) is not None:
@@ -302,7 +302,7 @@ class Routes:
             return Tunnel(lambda: over_tcp(self._direct.address(node), small_packets=True))
         return None
 
-    def _take(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:
+    def _switch_route(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:
         """Switches to `route`. Calls to or through the node end after `leave_seconds`, and their callers retry."""
         if route == peer.route:
             return

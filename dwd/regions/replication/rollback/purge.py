@@ -98,12 +98,12 @@ class Purge:
                     kind = "region.writes_withdrawn"
                     key = f"{kind}/{pact.era}/{self.heard.number}"
                     event = RecordEvent(kind=kind, text=text, severity=Severity.WARNING, key=key)
-                    await self.meta.control(event, deadline=self._soon())
+                    await self.meta.control(event, deadline=self._new_deadline())
                 await self._withdraw(copies)
 
     async def _is_founded(self, pact: Pact) -> bool:
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
-        return (await self.meta.read_key(pact.bucket, "", query, deadline=self._soon())).founded > 0
+        return (await self.meta.read_key(pact.bucket, "", query, deadline=self._new_deadline())).founded > 0
 
     def _with_voter(self, pact: Pact) -> Purge:
         """Returns a purge that consults a voter, since a peer that joined the strong bucket later may lack objects.
@@ -128,7 +128,9 @@ class Purge:
         lowest = lowest_dot(self.own.number)
         own = (entry for entry in page if region_of(entry.dot) == self.own.number and not is_displaced(entry.slot.name))
         unsent = [entry for entry in own if entry.delivery is not Delivery.ACKNOWLEDGED and entry.dot != lowest]
-        local = await find_entries(self.meta, self.row.name, (entry.slot for entry in unsent), deadline=self._soon())
+        local = await find_entries(
+            self.meta, self.row.name, (entry.slot for entry in unsent), deadline=self._new_deadline()
+        )
         if not (unsent := [entry for entry in unsent if entry.slot in local and local[entry.slot].source == HERE]):
             return []
         try:
@@ -152,7 +154,7 @@ class Purge:
 
     async def _withdraw(self, copies: Iterable[Copy]) -> None:
         for group, command in drops(self.meta.view, self.row.name, copies).items():
-            await self.meta.shard(group, command, deadline=self._soon())
+            await self.meta.shard(group, command, deadline=self._new_deadline())
 
     async def _compare(self) -> None:
         comparison = Comparison(
@@ -186,7 +188,9 @@ class Purge:
         `overruled` maps each former winner to the write ID of its resolution. Its record cannot have been closed
         earlier.
         """
-        local = await find_entries(self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._soon())
+        local = await find_entries(
+            self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._new_deadline()
+        )
         unchanged = [entry for entry in overruled if entry.slot in local and local[entry.slot].changed == entry.changed]
         records = [replace(entry, slot=replace(entry.slot, name=displaced_name(entry.dot))) for entry in unchanged]
         closed = [
@@ -226,7 +230,9 @@ class Purge:
                 await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
                 _PURGED.add(len(gone))
             return
-        local = await find_entries(self.meta, self.row.name, (entry.slot for entry in gone), deadline=self._soon())
+        local = await find_entries(
+            self.meta, self.row.name, (entry.slot for entry in gone), deadline=self._new_deadline()
+        )
         unchanged = [
             local[entry.slot] for entry in gone if entry.slot in local and local[entry.slot].changed == entry.changed
         ]
@@ -250,8 +256,8 @@ class Purge:
             vouched=dot,
         )
         with suppress(PermissionDenied):  # a compliance lock protects it, so the peer has lost it and gets it again
-            await self.meta.keyed(command, deadline=self._soon())
+            await self.meta.keyed(command, deadline=self._new_deadline())
             _PURGED.add()
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self.clock.monotonic() + LOCAL_SECONDS

@@ -173,7 +173,7 @@ class Watermarks:
         """Waits for the control group, asks each peer once, and sets `done`. It keeps asking until one answers."""
         while not done.is_set():
             try:
-                await self._meta.refresh_view(deadline=self._soon())
+                await self._meta.refresh_view(deadline=self._new_deadline())
             except DwError:
                 await asyncio.sleep(RETRY_SECONDS)
             else:
@@ -214,9 +214,11 @@ class Watermarks:
         if await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS) is not None:
             return
         watermark = await self.note_uptime(peer, step=1)
-        oldest = [lag.oldest for lag in await backlogs(self._meta, deadline=self._soon()) if lag.region == peer.number]
+        oldest = [
+            lag.oldest for lag in await backlogs(self._meta, deadline=self._new_deadline()) if lag.region == peer.number
+        ]
         delivered = Stamp(min([stamp_of(watermark.uptimes[-1].until_unix_ms), *oldest]) - 1)
-        await self._ask(peer, replace(watermark, delivered=delivered), self._soon())
+        await self._ask(peer, replace(watermark, delivered=delivered), self._new_deadline())
 
     async def note_stop(self) -> None:
         """Records when this node's replicas last stopped. After a power loss, only their logs show that."""
@@ -253,7 +255,7 @@ class Watermarks:
     async def end(self, peer: Region, text: str, severity: Severity) -> None:
         """Ends catching up with the peer. The event comes first, so that a crash cannot lose its warning."""
         event = RecordEvent(kind="region.caught_up", text=text, severity=severity)
-        await self._meta.control(event, deadline=self._soon())
+        await self._meta.control(event, deadline=self._new_deadline())
         await self._behind.remove(peer.cluster)
 
     async def _check_all(self) -> None:
@@ -311,5 +313,5 @@ class Watermarks:
             raise Unavailable("federation.none", "this cluster is not part of a federation")
         return federation
 
-    def _soon(self) -> float:
+    def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

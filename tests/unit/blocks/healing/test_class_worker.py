@@ -167,7 +167,7 @@ async def test_object_that_is_deleted_meanwhile_is_gone(node: Node) -> None:
     node.bench.delete("cold")
     carrying = worker(node)
     for owned in due:
-        effective = carrying._effective(owned)
+        effective = carrying._find_target_profile(owned)
         assert effective is not None
         assert await carrying._reencode(SHARD, replace(owned), *effective) == (owned.key == "kept")
     await finish(carrying)

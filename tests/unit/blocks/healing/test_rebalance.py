@@ -103,7 +103,7 @@ async def test_the_old_copy_stays_when_the_new_one_cannot_be_read_back(
         async def unreadable(_self: Any, _device: Any, held: Any, _deadline: float) -> Any:
             return replace(held, sound=False)
 
-        monkeypatch.setattr(LocalFragments, "_verified", unreadable)
+        monkeypatch.setattr(LocalFragments, "_verify_fragment", unreadable)
         before = dict(heal.catalogue.rows)
         await heal.walker.work()
         await heal.run(heal.repairs)

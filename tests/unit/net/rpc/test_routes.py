@@ -137,13 +137,13 @@ async def test_a_node_keeps_its_route_when_it_is_sound_dead_or_slow(net: Net, mo
     assert await net.routes[A].test(B) == DIRECT
     await net.servers[B].stop(0)
     assert await net.routes[A].test(B) is None
-    answers = Routes._answers
+    answers = Routes._probe_route
 
     async def slowly(routes: Routes, node: NodeId, route: Route, **more: bool) -> bool:
         await asyncio.sleep((2 if route == DIRECT else 0.75) * table.HEAD_START_SECONDS)
         return await answers(routes, node, route, **more)
 
-    monkeypatch.setattr(Routes, "_answers", slowly)
+    monkeypatch.setattr(Routes, "_probe_route", slowly)
     assert await net.routes[A].test(C) == DIRECT
     assert not net.routes[A].detours()
 
@@ -158,7 +158,7 @@ async def test_a_detour_outlasts_failed_handshakes_while_its_open_connection_wor
     monkeypatch.setattr(table, "TEST_SECONDS", SECONDS)
     net.cut(A, B, D)
     await net.finds(A, B, Route(via=C))
-    monkeypatch.setattr(Routes, "_answers", fail_handshake)
+    monkeypatch.setattr(Routes, "_probe_route", fail_handshake)
     assert await net.routes[A].test(B) == Route(via=C)
     await net.servers[B].stop(0)
     assert await net.routes[A].test(B) is None

@@ -306,7 +306,7 @@ class TestPeerLane:
         encoder = SimpleNamespace(frame=lambda _, parcels: [parcel for _, parcel in parcels])
         made: Any = {"channels": None, "encoder": encoder, "versions": WIRE, "on_broken": failed}
         lane = PeerStream(NodeId(2), "appends", **made)
-        return lane, lambda: list(lane._sender._take() or [])  # type: ignore[arg-type]
+        return lane, lambda: list(lane._sender._pop_bundle() or [])  # type: ignore[arg-type]
 
     def append(self, previous: int, *entries: Entry, commit: int) -> Append:
         return Append(
@@ -405,7 +405,9 @@ class TestApplier:
         async with _applying(clock, applied) as applier:
             applier.add([entry(1, 1, b"a=1")], soon=False)
             await until(lambda: applied == [1], "the first")
-            with patch.object(Applier, "_gathered", side_effect=AssertionError("it was not to wait for its time")):
+            with patch.object(
+                Applier, "_on_delay_elapsed", side_effect=AssertionError("it was not to wait for its time")
+            ):
                 applier.add([entry(2, 1, b"a=1")], soon=False)
                 applier.hurry()
                 await until(lambda: applied == [1, 2], "the second at once")

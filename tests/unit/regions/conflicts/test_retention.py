@@ -97,14 +97,14 @@ async def settled(*sites: Site) -> None:
 
 @contextmanager
 def delayed(which: Callable[[Offered], bool] = lambda one: one.content is not None) -> Iterator[None]:
-    take = Receiver._take
+    take = Receiver._receive_change
 
     async def late(self: Receiver, sender: Region, row: BucketRow, one: Offered, *rest: Any) -> Acknowledgement:
         if which(one):
             raise Unavailable("test.delayed", "it is still under way")
         return await take(self, sender, row, one, *rest)
 
-    with patch.object(Receiver, "_take", late):
+    with patch.object(Receiver, "_receive_change", late):
         yield
 
 
@@ -114,7 +114,7 @@ def order_arrivals(*, tombstone_first: bool) -> Iterator[None]:
 
     A tombstone that comes first is deferred. Its retry follows after a second here, instead of up to a minute.
     """
-    take = Receiver._take
+    take = Receiver._receive_change
 
     async def take_in_order(
         self: Receiver, sender: Region, row: BucketRow, offered: Offered, *rest: Any
@@ -124,7 +124,7 @@ def order_arrivals(*, tombstone_first: bool) -> Iterator[None]:
         return await take(self, sender, row, offered, *rest)
 
     with (
-        patch.object(Receiver, "_take", take_in_order),
+        patch.object(Receiver, "_receive_change", take_in_order),
         patch("dwd.regions.replication.send_queues.DEFERRED_MS_MAX", 1000),
     ):
         yield

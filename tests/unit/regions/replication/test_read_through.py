@@ -252,8 +252,8 @@ async def test_blocks_are_in_flight_together_and_requested_once(
         await eu.put("k", short_blocks.DATA)
         await eu.put("small", small)
         with monkeypatch.context() as patch:
-            blocks = InFlight(patch, read_through_client.RemoteVersion, "_from", after=20, expected=8)
+            blocks = InFlight(patch, read_through_client.RemoteVersion, "_read_block_from", after=20, expected=8)
             assert await us.get("k") == short_blocks.DATA
-        crowd = InFlight(monkeypatch, read_through_client.RemoteVersion, "_from", after=0, expected=24)
+        crowd = InFlight(monkeypatch, read_through_client.RemoteVersion, "_read_block_from", after=0, expected=24)
         assert await asyncio.gather(*(us.get("small") for _ in range(24))) == [small] * 24
         assert (blocks.peak, blocks.calls, crowd.peak) == (8, short_blocks.BLOCKS, 24)

@@ -36,7 +36,7 @@ async def test_a_request_that_changes_nothing_leaves_no_row(eu: Site, us: Site, 
 @in_two_regions
 async def test_many_deleted_keys_only_warn_without_a_quota(eu: Site, us: Site, net: Nemesis) -> None:
     await make_strong(eu)
-    with patch.object(UnusedVotes, "_rows", return_value=10**9):
+    with patch.object(UnusedVotes, "_read_row_count", return_value=10**9):
         await put(eu, "new")
         assert ["bkt tracks 1000000000 deleted keys:" in line for line in eu.parts.warnings()] == [True]
 
@@ -54,10 +54,10 @@ async def test_the_smallest_quota_bounds_deleted_keys(eu: Site, us: Site, net: N
     )
     for step, (command, limit) in enumerate(steps):
         await eu.meta.control(command, deadline=eu.soon())
-        with patch.object(UnusedVotes, "_rows", return_value=limit - 1):
+        with patch.object(UnusedVotes, "_read_row_count", return_value=limit - 1):
             await put(eu, f"below {step}")
         with (
-            patch.object(UnusedVotes, "_rows", return_value=limit),
+            patch.object(UnusedVotes, "_read_row_count", return_value=limit),
             pytest.raises(PermissionDenied, match="rejects new keys"),
         ):
             await put(eu, "new")

@@ -31,10 +31,10 @@ def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
 
 def page(reader: Reader, query: ListEvents) -> EventsAnswer:
     """Answers ListEvents."""
-    return _page(reader, query) if table.are_kept(reader) else EventsAnswer()
+    return _read_page(reader, query) if table.are_kept(reader) else EventsAnswer()
 
 
-def _page(reader: Reader, query: ListEvents) -> EventsAnswer:
+def _read_page(reader: Reader, query: ListEvents) -> EventsAnswer:
     ends = reader.row("SELECT (SELECT min(event) FROM events), (SELECT max(event) FROM events)") or (0, 0)
     oldest, newest = ends[0] or 0, ends[1] or 0
     after = max(query.after, _last_before(reader, query.since_unix_ms, oldest, newest))

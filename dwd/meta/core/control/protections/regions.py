@@ -129,7 +129,7 @@ def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
         if stored.document(tx, name) != unreadable[-1]:
             stored.write_document(control, name, CLASSIFICATION, unreadable[-1], at)
         return
-    before, after = stored.read(tx, name) or UNCLASSIFIED, _wanted(tx, name)
+    before, after = stored.read(tx, name) or UNCLASSIFIED, _compute_classification(tx, name)
     if stored.write(control, name, after, at):
         # The note of the object lock could replace one that has a default retention, and has not arrived yet.
         share_documents(control, name, [VERSIONING], at)
@@ -149,7 +149,7 @@ def unshown(reader: Reader, name: str) -> Account | None:
     lacks_framework = any(
         account.notes.values(_FRAMEWORK + framework) and not _is_on(reader, name, framework) for framework in Framework
     )
-    return account if lacks_framework or stored.read(reader, name) != _wanted(reader, name) else None
+    return account if lacks_framework or stored.read(reader, name) != _compute_classification(reader, name) else None
 
 
 def _diff_notes(
@@ -184,7 +184,7 @@ def _diff_notes(
     return changes | {key: seconds for key, seconds in exceptions.items() if seconds not in notes.values(key)}
 
 
-def _wanted(reader: Reader, name: str) -> Classification:
+def _compute_classification(reader: Reader, name: str) -> Classification:
     """Computes the classification of `name` from its accounts and the cluster-wide protections."""
     notes = account_of(reader, name).notes
     noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))

@@ -66,7 +66,7 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
             first, end = bounds.keys_of(reader, query.bucket)
             key, version = max((prefix, 0), (first, 0), (query.after_key.encode(), query.after_version))
             rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, successor(prefix)), version, limit + 1)))
-            return _page(reader, rows, limit)
+            return _build_page(reader, rows, limit)
         case HistoryPage():
             return _read_history(reader, query)
         case _:
@@ -99,10 +99,10 @@ def _read_history(reader: Reader, query: HistoryPage) -> ImagesAnswer:
     if hold is None or after < (hold[0], INTEGER_MAX):
         raise Conflict(HISTORY_LOST, f"the hold {query.hold} no longer has all changes", hint="take a new base")
     own = bounds.bounds_of(reader).as_columns()  # the child of a split has its sibling's earlier changes too
-    return _page(reader, list(reader.rows(_HISTORY, (query.hold, *after, query.through, *own, limit + 1))), limit)
+    return _build_page(reader, list(reader.rows(_HISTORY, (query.hold, *after, query.through, *own, limit + 1))), limit)
 
 
-def _page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:
+def _build_page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:
     images: list[VersionImage] = []
     weight = number = 0
     for row in rows[:limit]:

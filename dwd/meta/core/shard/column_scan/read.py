@@ -80,14 +80,14 @@ def scan(reader: Reader, query: ScanObjects) -> ObjectColumns:
     """Returns at most PAGE_BYTES_MAX of columns."""
     limit = max(1, min(query.limit, ROWS_MAX if _WIDE.isdisjoint(query.facts) else WIDE_ROWS_MAX))
     while True:
-        page = _page(reader, query, limit)
+        page = _read_page(reader, query, limit)
         size = sum(map(len, page.columns))
         if size <= PAGE_BYTES_MAX or limit == 1:
             return page
         limit = max(1, limit * PAGE_BYTES_MAX // size // 2)
 
 
-def _page(reader: Reader, query: ScanObjects, limit: int) -> ObjectColumns:
+def _read_page(reader: Reader, query: ScanObjects, limit: int) -> ObjectColumns:
     has_versions = versions.are_kept(reader)
     with_versions = query.versions and has_versions
     cell_of = _CELLS_WITH_VERSIONS if has_versions else _CELLS

@@ -48,17 +48,17 @@ def answer(reader: Reader, query: SurveyQuery) -> object:
         case SumTree():
             return _sum_tree(reader, query)
         case SurveyLeaves():
-            return _page(reader, query, _read_leaf_entries(reader, query))
+            return _build_page(reader, query, _read_leaf_entries(reader, query))
         case SurveyKey():
             key = query.key.encode()
             statement = f"{_SIGHTINGS} AND e.key = ?4 ORDER BY delivery DESC, e.slot DESC LIMIT ?5"
-            return _page(
+            return _build_page(
                 reader,
                 query,
                 list(reader.rows(statement, (query.bucket, query.region, leaf_of(key), key, PAGE_ROWS + 1))),
             )
         case SurveyFailures():
-            return _page(reader, query, _read_failures(reader, query))
+            return _build_page(reader, query, _read_failures(reader, query))
         case _:
             assert_never(query)
 
@@ -115,7 +115,7 @@ def _read_failures(reader: Reader, query: SurveyFailures) -> list[Row]:
     return [row for row in rows if row is not None]
 
 
-def _page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
+def _build_page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
     rules, _ = filters.of_feed(reader, query.bucket, query.region)
     sightings = tuple(_decode_sighting(reader, query.bucket, rules, row) for row in rows[:PAGE_ROWS])
     return SightingsAnswer(sightings=sightings, more=len(rows) > PAGE_ROWS)

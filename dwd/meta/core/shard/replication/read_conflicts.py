@@ -36,7 +36,7 @@ def answer(reader: Reader, query: asked.ConflictQuery) -> object:
     own = bounds.own_rows(reader)
     match query:
         case asked.ConflictsPage():
-            return _page(reader, query)
+            return _read_page(reader, query)
         case asked.CountConflicts():
             rows = reader.rows(_COUNTS.format(own=own))
             counts = (asked.ConflictCount(bucket=row[0], records=row[1], bytes=row[2]) for row in rows)
@@ -95,7 +95,7 @@ def _read_own_region(reader: Reader, bucket: str) -> RegionId:
     return RegionId(own)
 
 
-def _page(reader: Reader, query: asked.ConflictsPage) -> asked.ConflictsAnswer:
+def _read_page(reader: Reader, query: asked.ConflictsPage) -> asked.ConflictsAnswer:
     prefix, after = query.prefix.encode(), query.after_key.encode()
     limit = max(1, min(query.limit, asked.RECORDS_PAGE_MAX))
     first, end = bounds.keys_of(reader, query.bucket)

@@ -39,7 +39,7 @@ def absorb(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
 
 
 def _merge_share(tx: Tx, bucket: str, holders: list[str]) -> None:
-    shares = _rows(
+    shares = _read_rows_by_side(
         tx, "created, identity, own, head, horizon, walk_key IS NULL FROM {}.shares WHERE bucket = ?", bucket
     )
     created = max(row[0] for row in shares.values())
@@ -62,7 +62,9 @@ def _merge_share(tx: Tx, bucket: str, holders: list[str]) -> None:
 
 
 def _merge_feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None:
-    feeds = _rows(tx, "cursor, filters, sifted FROM {}.feeds WHERE bucket = ? AND region = ?", bucket, region)
+    feeds = _read_rows_by_side(
+        tx, "cursor, filters, sifted FROM {}.feeds WHERE bucket = ? AND region = ?", bucket, region
+    )
     reached, filters, sifted = zip(*feeds.values(), strict=True)
     if feeds.keys() == heads.keys() and len(set(filters)) == 1:
         behind = [row[0] for side, row in feeds.items() if row[0] < heads[side]]
@@ -74,10 +76,10 @@ def _merge_feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None
 
 def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
     """Takes the strong-bucket configs of the later revision, and their marks from each bucket's first shard."""
-    revisions = _rows(tx, "revision FROM {}.write_gate")
+    revisions = _read_rows_by_side(tx, "revision FROM {}.write_gate")
     later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)
     for (era,) in list(tx.rows("SELECT era FROM main.pacts UNION SELECT era FROM other.pacts")):
-        pacts = _rows(tx, "* FROM {}.pacts WHERE era = ?", era)
+        pacts = _read_rows_by_side(tx, "* FROM {}.pacts WHERE era = ?", era)
         pact = pacts[later][:5] if later in pacts else (*pacts[earlier][:4], None)
         marked = pacts.get("other" if right.holds(pact[1], b"") else "main")
         marks = (0, 0, 0, 0) if marked is None else marked[5:]
@@ -92,13 +94,13 @@ def _merge_cursors(tx: Tx, at: At) -> None:
     last = {side: (tx.row(_LAST_CHANGE.format(side)) or (0,))[0] for side in _SIDES}
     names = "SELECT name FROM main.cursors UNION SELECT name FROM other.cursors WHERE bucket = ?"
     for (name,) in list(tx.rows(names, (cursors.NO_BUCKET,))):
-        values = _rows(tx, "value FROM {}.cursors WHERE bucket = ? AND name = ?", cursors.NO_BUCKET, name)
+        values = _read_rows_by_side(tx, "value FROM {}.cursors WHERE bucket = ? AND name = ?", cursors.NO_BUCKET, name)
         places = {side: place for side, (value,) in values.items() if (place := cursors.decode_place(value))}
         behind = [place for side, place in places.items() if place[0] < last[side]] or [(at.index, at.stamp)]
         value = cursors.encode_place(min(index for index, _ in behind), min(stamp for _, stamp in behind))
         tx.run("INSERT OR REPLACE INTO main.cursors VALUES (?, ?, ?)", (cursors.NO_BUCKET, name, value))
 
 
-def _rows(tx: Tx, selected: LiteralString, *bindings: str | int) -> dict[str, Row]:
+def _read_rows_by_side(tx: Tx, selected: LiteralString, *bindings: str | int) -> dict[str, Row]:
     """Returns the row of each side that has one."""
     return {side: row for side in _SIDES if (row := tx.row(f"SELECT {selected.format(side)}", bindings))}

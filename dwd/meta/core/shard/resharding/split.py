@@ -42,12 +42,12 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     if not has_version(tx, INHERITED_VERSION):
         tx.run("UPDATE holds SET broken = 1")
     for table, condition in _BY_BUCKET.items():
-        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {condition}", _outside(tx, table, bounds))
+        tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {condition}", _find_buckets_outside(tx, table, bounds))
     if outbox.exists(tx):
-        tx.run_many("DELETE FROM subscriptions WHERE bucket = ?", _outside(tx, "subscriptions", bounds))
+        tx.run_many("DELETE FROM subscriptions WHERE bucket = ?", _find_buckets_outside(tx, "subscriptions", bounds))
     tx.run_many(
         "UPDATE buckets SET epoch = 0, sealed = 0, objects = 0, bytes = 0, uploads = 0 WHERE bucket = ?",
-        _outside(tx, "buckets", bounds),
+        _find_buckets_outside(tx, "buckets", bounds),
     )
     bucket = cut.partition(b"\0")[0].decode()
     unversioned = tx.row("SELECT 1 FROM versions WHERE bucket = ?", (bucket,)) is None
@@ -55,7 +55,7 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     tx.run("DELETE FROM buckets WHERE NOT (epoch OR objects OR bytes OR uploads OR packed OR stored)")
 
 
-def _outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
+def _find_buckets_outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
     """Returns the table's buckets that lie outside `bounds`. Webhook cursors have no bucket, and are skipped."""
     buckets = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")
     return [(bucket,) for (bucket,) in buckets if not bounds.meets(bucket)]

@@ -43,7 +43,7 @@ class ChangeTrackers:
 
     def touch(self, bucket: str, key: bytes, name: int, *, deleted: bool = False) -> None:
         """Records that a version was written, edited or deleted."""
-        for job, watched, prefix in self._rows():
+        for job, watched, prefix in self._load_trackers():
             wanted = job != self.placing and (deleted or job < DELETIONS_ONLY)
             if wanted and watched in {"", bucket} and key.startswith(prefix):
                 self._tx.run("INSERT OR IGNORE INTO touches VALUES (?, ?, ?, ?)", (job, bucket, key, name))
@@ -54,7 +54,7 @@ class ChangeTrackers:
 
     def close(self, jobs: Iterable[int], *, below: int = 0) -> None:
         """Ends the trackers of these jobs, and of all jobs `below`. Their rows stay until `forget`."""
-        if self._rows():
+        if self._load_trackers():
             self._tx.run("DELETE FROM vigils WHERE job < ?", (below,))
             self._tx.run_many("DELETE FROM vigils WHERE job = ?", [(job,) for job in jobs])
             self._known = None
@@ -70,7 +70,7 @@ class ChangeTrackers:
                 return True
         return False
 
-    def _rows(self) -> list[Row]:
+    def _load_trackers(self) -> list[Row]:
         if self._known is None:
             exists = has_version(self._tx, VERSION)
             self._known = list(self._tx.rows("SELECT job, bucket, prefix FROM vigils ORDER BY job")) if exists else []

@@ -204,7 +204,7 @@ class ClientCore(Generic[Q, T, W]):
             raise Corrupt(
                 "exchange.window_violated", f"the node returned {size} bytes, but {pending.answer_bytes} were requested"
             )
-        self._settle(pending)
+        self._remove_pending(pending)
         return pending
 
     def expire(self, now: float) -> list[Pending[Q, T, W]]:
@@ -233,11 +233,11 @@ class ClientCore(Generic[Q, T, W]):
     def _drop(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
         dropped = [pending for pending in self._waiting.values() if chosen(pending)]
         for pending in dropped:
-            self._settle(pending)
+            self._remove_pending(pending)
         self.next_deadline = min((pending.deadline for pending in self._waiting.values()), default=NEVER)
         return [pending for pending in dropped if not pending.waiter.done()]
 
-    def _settle(self, asked: Pending[Q, T, W]) -> None:
+    def _remove_pending(self, asked: Pending[Q, T, W]) -> None:
         del self._waiting[asked.correlation]
         if asked.sent_at != NEVER:
             self._in_flight_bytes -= asked.size + asked.answer_bytes
