@@ -21,9 +21,9 @@ REST_ENDPOINTS: ExtensionPoint[Callable[[AdminContext], Sequence[Endpoint]]] = E
 LISTENERS: ExtensionPoint[Callable[[AdminContext], AbstractAsyncContextManager[None]]] = ExtensionPoint()
 """Further listeners for clients. Each opens before the S3 listener, and drains after it."""
 GUARDED_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
-"""Each returns whether a bucket needs checks or auditing. Gateway workers ask the daemon about its requests."""
+"""Predicates for buckets that need checks or auditing. Gateway workers ask the daemon about their requests."""
 SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext], float]] = ExtensionPoint()
-"""Each returns the seconds of idleness after which a session has to end."""
+"""Hooks that return an idle timeout for sessions, in seconds."""
 
 
 def session_seconds_max(context: AdminContext) -> float:

@@ -1,6 +1,6 @@
 """Turns templates into HTML. Everything is escaped unless it is Markup, and a name that is not defined is an error.
 
-Templates are compiled and run in a thread: either can take longer than a turn of the event loop should.
+Templates are compiled and run in a thread, so that they do not block the event loop.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ MEDIA_TYPES = {".css": "text/css; charset=utf-8", ".js": "text/javascript; chars
 
 @frozen
 class StaticFile:
-    """`version` changes with the content, so browsers may keep a file for good."""
+    """A static asset. `version` changes with the content, so browsers may cache it forever."""
 
     media_type: str
     content: bytes
@@ -36,18 +36,18 @@ class StaticFile:
 
 
 class Renderer:
-    """Holds the templates and the static files. It reads files when it is made, so make it in a thread."""
+    """Holds the templates and static files. The constructor reads files, so call it in a thread."""
 
     def __init__(self) -> None:
         self.files = {
             name: StaticFile(media_type=media_type, content=content, version=hashlib.sha256(content).hexdigest()[:12])
-            for name, content in _files("static").items()
+            for name, content in _read_files("static").items()
             if (media_type := MEDIA_TYPES.get(Path(name).suffix))
         }
         self._templates = Environment(
-            loader=DictLoader({name: text.decode() for name, text in _files("templates").items()}),
+            loader=DictLoader({name: text.decode() for name, text in _read_files("templates").items()}),
             autoescape=True,
-            finalize=_shown,
+            finalize=_escape_invisible,
             undefined=StrictUndefined,
             trim_blocks=True,
             lstrip_blocks=True,
@@ -55,7 +55,7 @@ class Renderer:
         )
         self._templates.filters.update(FILTERS)
         self._templates.globals.update(
-            url=url, with_query=with_query, static=self._address, single_copies=single_copies
+            url=url, with_query=with_query, static=self._build_static_url, single_copies=single_copies
         )
         self._templates.globals["ui"] = self._templates.get_template("ui.html").module
 
@@ -67,20 +67,20 @@ class Renderer:
         rendered: Markup = getattr(self._templates.get_template(template).make_module(shared), macro)(**values)
         return rendered
 
-    def _address(self, name: str) -> str:
+    def _build_static_url(self, name: str) -> str:
         return f"{STATIC}{name}?v={self.files[name].version}"
 
 
 def folders(name: str) -> list[Path]:
     """Returns the console's folder of this name, and the one beside each module that adds pages."""
-    specs = (find_spec(one.reference.partition(":")[0]) for one in CONSOLE_PAGES.registered)
+    specs = (find_spec(extension.reference.partition(":")[0]) for extension in CONSOLE_PAGES.registered)
     return [HERE / name, *(Path(spec.origin).with_name(name) for spec in specs if spec and spec.origin)]
 
 
-def _shown(value: object) -> object:
+def _escape_invisible(value: object) -> object:
     """Escapes invisible characters. A value that a form sends back must stay exact, so it takes the filter `e`."""
     return visible_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 
 
-def _files(name: str) -> dict[str, bytes]:
+def _read_files(name: str) -> dict[str, bytes]:
     return {path: content for folder in folders(name) for path, content in read_folder(folder).items()}

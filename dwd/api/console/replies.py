@@ -16,7 +16,7 @@ from dwd.base.units import KIB
 
 FORM_BYTES_MAX = 64 * KIB
 LARGE_FORM_BYTES_MAX = 384 * KIB
-"""A full selection of the longest keys and version IDs fits."""
+"""Large enough for a full selection of the longest keys and version IDs."""
 FIELDS_MAX = 4_096
 HTML, JSON = "text/html; charset=utf-8", "application/json"
 
@@ -37,7 +37,7 @@ def failed(incoming: MountRequest, error: DwError, body: str, media_type: str = 
 
 
 async def read_form(incoming: MountRequest, bytes_max: int = FORM_BYTES_MAX) -> Arguments:
-    """Raises InvalidArgument."""
+    """Reads a URL-encoded form. Raises InvalidArgument if it is too large or too slow."""
     data = bytearray()
     try:
         while len(data) <= bytes_max and (piece := await incoming.body.read()):

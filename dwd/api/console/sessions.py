@@ -20,7 +20,7 @@ from dwd.net.pki.peers import Peer
 
 SESSIONS_MAX = 256
 SESSIONS_PER_PERSON_MAX = 16
-"""One more ends that person's least used session, so nobody can end the sessions of others."""
+"""A further session evicts that user's least recently used one, so nobody can evict another user's."""
 LIFE_SECONDS = DAY_SECONDS
 """A session ends after this time however much it is used."""
 LINKS_MAX = 256
@@ -32,7 +32,7 @@ SIGNED_OUT = "you signed out"
 _log = structlog.get_logger("dwd.console")
 
 RoleOf = Callable[[Peer], Role]
-"""Tells what somebody may do now. Raises PermissionDenied for one who was revoked."""
+"""Returns a peer's current role. Raises PermissionDenied if it was revoked."""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -65,10 +65,10 @@ class Sessions:
         """Opens a session and returns the secret for its cookie. Raises Busy and PermissionDenied."""
         _ = self._role_of(peer)
         for session in list(self._open.values()):
-            _ = self._status(session)
-        own = [one for one in self._open.values() if str(one.peer) == str(peer)]
-        if len(own) >= SESSIONS_PER_PERSON_MAX:
-            self.end(min(own, key=lambda one: one.used), "you opened too many other sessions")
+            _ = self._revalidate(session)
+        existing = [entry for entry in self._open.values() if str(entry.peer) == str(peer)]
+        if len(existing) >= SESSIONS_PER_PERSON_MAX:
+            self.end(min(existing, key=lambda entry: entry.used), "you opened too many other sessions")
         if len(self._open) >= SESSIONS_MAX:
             raise Busy(
                 "console.sessions",
@@ -77,31 +77,34 @@ class Sessions:
             )
         secret, now = secrets.token_urlsafe(SECRET_BYTES), self._clock.monotonic()
         token = secrets.token_urlsafe(SECRET_BYTES)
-        session = Session(peer=peer, name=name, digest=_digest(secret), csrf_token=token, began=now, used=now)
+        session = Session(peer=peer, name=name, digest=_hash_secret(secret), csrf_token=token, began=now, used=now)
         self._open[session.digest] = session
         _log.info("console session started", who=str(peer))
         return secret
 
     def find(self, secret: str) -> Session | None:
-        """Returns the session of a cookie, if it is in force. This does not count as using it."""
-        session = self._open.get(_digest(secret))
-        return session if session is not None and self._status(session) is not None else None
+        """Returns the cookie's session if it is still valid. This does not reset its idle timer."""
+        session = self._open.get(_hash_secret(secret))
+        return session if session is not None and self._revalidate(session) is not None else None
 
     def role(self, session: Session) -> Role:
-        """Tells what the session may do now. Raises Unauthenticated once it has ended."""
-        role = self._status(session)
+        """Returns the session's current role. Raises Unauthenticated once it has ended."""
+        role = self._revalidate(session)
         if role is None:
             raise Unauthenticated("console.ended", f"the session ended because {session.ended}", hint=SIGN_IN_AGAIN)
         return role
 
     def require_right(self, session: Session) -> None:
-        """Judges a download under way, which may outlast an idle session. Raises Unauthenticated, PermissionDenied."""
+        """Checks that a running download may continue. An idle timeout does not stop it.
+
+        Raises Unauthenticated or PermissionDenied.
+        """
         if session.ended == SIGNED_OUT or self._clock.unix_ms() >= session.peer.expires_unix_ms:
             _ = self.role(session)
         _ = self._role_of(session.peer)
 
     def touch(self, session: Session) -> None:
-        """Notes that a person did something."""
+        """Resets the session's idle timer."""
         session.used = self._clock.monotonic()
 
     def end(self, session: Session, why: str) -> None:
@@ -109,8 +112,8 @@ class Sessions:
         if self._open.pop(session.digest, None) is not None:
             _log.info("console session ended", who=str(session.peer), why=why)
 
-    def _status(self, session: Session) -> Role | None:
-        """Returns the role of a session that is in force, and ends one that is not."""
+    def _revalidate(self, session: Session) -> Role | None:
+        """Returns the role of a valid session. Otherwise it ends the session and returns None."""
         now = self._clock.monotonic()
         if session.ended:
             return None
@@ -145,17 +148,17 @@ class Links:
         if len(self._open) >= LINKS_MAX:
             raise Busy("console.links", f"too many unused sign-in links ({LINKS_MAX})", hint="retry in two minutes")
         code = secrets.token_urlsafe(SECRET_BYTES)
-        self._open[_digest(code)] = peer, now + LINK_SECONDS
+        self._open[_hash_secret(code)] = peer, now + LINK_SECONDS
         return code
 
     def redeem(self, code: str) -> Peer:
-        """Uses a link up and tells who made it. Raises Unauthenticated."""
-        link = self._open.pop(_digest(code), None)
+        """Consumes a link and returns its creator. Raises Unauthenticated."""
+        link = self._open.pop(_hash_secret(code), None)
         if link is None or link[1] <= self._clock.monotonic():
             message = "this link was already used, has expired, or belongs to another node"
             raise Unauthenticated("console.bad_link", message, hint="run `dwctl console` to get a new link")
         return link[0]
 
 
-def _digest(secret: str) -> bytes:
+def _hash_secret(secret: str) -> bytes:
     return hashlib.sha256(secret.encode(errors="replace")).digest()

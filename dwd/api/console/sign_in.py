@@ -25,14 +25,14 @@ from dwd.net.pki.peers import Peer
 from dwd.objects.iam.oidc import Claims
 
 ATTEMPTS = Rate(per_second=0.1, burst=10)
-"""Of one address, with user and key. A link cannot be guessed, and works whatever others have tried from there."""
+"""The per-address limit on sign-ins with a user and key. Links cannot be guessed, so they are exempt."""
 PROVIDER_CALLS = Rate(per_second=2, burst=30)
-"""Of one address. Each makes this node call the provider."""
+"""The per-address limit on requests that make this node call the provider."""
 VERIFIER_BYTES = 32
 
 
 class SignIn:
-    """Judges the sign-ins of one node. Its methods raise Unauthenticated, PermissionDenied and Busy."""
+    """Authenticates the sign-ins of one node. Its methods raise Unauthenticated, PermissionDenied and Busy."""
 
     def __init__(self, context: ConsoleContext) -> None:
         self._context, self._clock = context, context.clock
@@ -43,56 +43,56 @@ class SignIn:
         return list(self._context.sign_on.providers()) if self._context.sign_on else []
 
     async def identify(self, form: Arguments, address: str) -> tuple[Peer, str]:
-        """Returns the caller and the name to show."""
+        """Authenticates a link, or a user and key. Returns the caller and the display name."""
         if form["code"]:
             peer = self._context.links.redeem(form["code"])
             return peer, peer.name
         self._count(self._attempts, address)
-        word, user = form["key"].strip(), form["user"].strip().encode()
-        row, _ = await self._context.tokens.find(id_of(word) or "", fresh=False)
+        secret, user = form["key"].strip(), form["user"].strip().encode()
+        row, _ = await self._context.tokens.find(id_of(secret) or "", fresh=False)
         try:
-            row = require_in_force(word, row, None, self._clock.unix_ms())
+            row = require_in_force(secret, row, None, self._clock.unix_ms())
         except Unauthenticated:
-            raise _wrong() from None
+            raise _make_wrong_key_error() from None
         if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
-            raise _wrong()
+            raise _make_wrong_key_error()
         if row.created_by.startswith(SINGLE_SIGN_ON):  # it would begin a session that only the provider may begin
-            raise _wrong()
+            raise _make_wrong_key_error()
         _ = operator_role(row.role)
         return bearer_of(row), row.name
 
     async def leave_for(self, provider: str, redirect_uri: str, go_to: str, address: str) -> tuple[str, str]:
-        """Returns the address at the provider, and the cookie that the browser must bring back."""
-        through, verifier = self._sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
-        return await self._client.authorization_url(through, verifier, redirect_uri), f"{verifier}.{quote(go_to)}"
+        """Starts the OIDC code flow. Returns the provider's URL, and the cookie that the browser must send back."""
+        selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
+        return await self._client.authorization_url(selected, verifier, redirect_uri), f"{verifier}.{quote(go_to)}"
 
     async def returned(
         self, provider: str, redirect_uri: str, cookie: str, query: Mapping[str, str], address: str
     ) -> tuple[Peer, str]:
-        """Does as `identify` for a browser that is back from the provider."""
-        sign_on = self._sign_on(address)
-        through = sign_on.provider(provider)
-        claims = await self._client.redeem(through, cookie.partition(".")[0], redirect_uri, query)
-        row, _ = await sign_on.sign_in(through, claims)
+        """Completes the OIDC code flow. Returns the caller and the display name."""
+        sign_on = self._require_sign_on(address)
+        selected = sign_on.provider(provider)
+        claims = await self._client.redeem(selected, cookie.partition(".")[0], redirect_uri, query)
+        row, _ = await sign_on.sign_in(selected, claims)
         return bearer_of(row), row.name
 
     async def begin_device(self, provider: str, address: str) -> dict[str, Any]:
         """Returns what dwctl shows to the person, and the `handle` with which it polls."""
-        through, verifier = self._sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
-        answer = await self._client.begin_device(through, verifier)
+        selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
+        answer = await self._client.begin_device(selected, verifier)
         shown = ("user_code", "verification_uri", "verification_uri_complete", "interval", "expires_in")
-        own = {"provider": through.name, "handle": f"{verifier}.{answer['device_code']}"}
+        own = {"provider": selected.name, "handle": f"{verifier}.{answer['device_code']}"}
         return {name: answer[name] for name in shown if name in answer} | own
 
     async def poll_device(self, provider: str, handle: str, address: str) -> Claims | str:
         verifier, _, device_code = handle.partition(".")
-        return await self._client.poll_device(self._sign_on(address).provider(provider), verifier, device_code)
+        return await self._client.poll_device(self._require_sign_on(address).provider(provider), verifier, device_code)
 
     async def token_for(self, provider: str, claims: Claims) -> tuple[ApiTokenRow, str]:
-        sign_on = self._sign_on()
+        sign_on = self._require_sign_on()
         return await sign_on.sign_in(sign_on.provider(provider), claims)
 
-    def _sign_on(self, address: str = "") -> SingleSignOn:
+    def _require_sign_on(self, address: str = "") -> SingleSignOn:
         if self._context.sign_on is None:
             raise NotFound("sign_on.no_provider", "single sign-on is not enabled")
         if address:
@@ -110,7 +110,7 @@ def destination_of(cookie: str) -> str:
     return unquote(cookie.partition(".")[2])
 
 
-def _wrong() -> Unauthenticated:
-    """One answer for all causes, so that it tells a stranger nothing."""
+def _make_wrong_key_error() -> Unauthenticated:
+    """Returns the same error for every cause, so that an attacker learns nothing."""
     hint = "enter the name of a valid token as the user, and its secret as the key"
     return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

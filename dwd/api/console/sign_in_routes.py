@@ -2,7 +2,7 @@
 
 GET  /ui/sign-in              the page
 POST /ui/sign-in              a one-time link, or a user and a key
-GET  /ui/sign-in/oidc/NAME    leaves for a provider, and takes the browser back from it
+GET  /ui/sign-in/oidc/NAME    redirects to a provider, and handles its callback
 POST /ui/sign-in/device       the device flow of `dwctl login`: begins it, or with `handle` polls it
 """
 
@@ -34,12 +34,12 @@ from dwd.runtime.observability.refusals import Refusals
 
 OIDC, DEVICE = f"{SIGN_IN}/oidc/", f"{SIGN_IN}/device"
 AWAY_SECONDS = 900
-"""How long a person may stay at the provider."""
+"""How long a user has to sign in at the provider."""
 _OWN_ADDRESS = re.compile(rf"{ROOT}([/?][\w%/?&=+.,:~*@!-]*)?", re.ASCII)
 
 
 class SignInRoutes:
-    """`end` ends the session that the browser had before."""
+    """Serves the sign-in routes. `end` is called to end the browser's previous session."""
 
     def __init__(
         self, context: ConsoleContext, frame: Frame, sessions: Sessions, end: Callable[[Session, str], None]
@@ -51,36 +51,40 @@ class SignInRoutes:
         head, address = incoming.head, incoming.request.address
         reads = head.method in {"GET", "HEAD"}
         if path == SIGN_IN and reads:
-            return html_reply(await self._frame.sign_in(_own(head.query.get("next", "")), self._sign_in.providers()))
+            return html_reply(
+                await self._frame.sign_in(_restrict_url(head.query.get("next", "")), self._sign_in.providers())
+            )
         if path == SIGN_IN:
             form = await read_form(incoming)
-            who = partial(self._sign_in.identify, form, address)
-            return await self._begin(incoming, who, _own(form["next"]), before, id_of(form["key"].strip()) or "")
+            authenticate = partial(self._sign_in.identify, form, address)
+            return await self._begin(
+                incoming, authenticate, _restrict_url(form["next"]), before, id_of(form["key"].strip()) or ""
+            )
         if path.startswith(OIDC) and head.method == "GET":
-            return await self._code_flow(incoming, path, before)
+            return await self._serve_code_flow(incoming, path, before)
         if path == DEVICE and head.method == "POST":
-            return await self._device_flow(incoming, await read_form(incoming))
+            return await self._serve_device_flow(incoming, await read_form(incoming))
         raise NotFound("console.no_page", "page not found", hint=f"sign in at {SIGN_IN}")
 
-    async def _code_flow(self, incoming: MountRequest, path: str, before: Session | None) -> Reply:
+    async def _serve_code_flow(self, incoming: MountRequest, path: str, before: Session | None) -> Reply:
         head, address, provider = incoming.head, incoming.request.address, unquote(path.removeprefix(OIDC))
         redirect_uri = browsers.origin(head.headers, secure=incoming.secure) + path
         name = browsers.cookie_name(self._context.options, secure=incoming.secure) + "-oidc"
         if "state" in head.query:
             sent = browsers.cookies(head.headers, name)
             cookie = sent[0] if len(sent) == 1 else ""
-            who = partial(self._sign_in.returned, provider, redirect_uri, cookie, head.query, address)
-            return await self._begin(incoming, who, _own(destination_of(cookie)), before)
-        go_to = _own(head.query.get("next", ""))
+            authenticate = partial(self._sign_in.returned, provider, redirect_uri, cookie, head.query, address)
+            return await self._begin(incoming, authenticate, _restrict_url(destination_of(cookie)), before)
+        go_to = _restrict_url(head.query.get("next", ""))
         try:
             url, cookie = await self._sign_in.leave_for(provider, redirect_uri, go_to, address)
         except DwError as error:
             return await self._refuse(incoming, go_to, error)
-        kept = browsers.set_cookie(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
-        return Reply(status=303, headers={"Location": url, **kept})
+        cookie_header = browsers.set_cookie(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
+        return Reply(status=303, headers={"Location": url, **cookie_header})
 
-    async def _device_flow(self, incoming: MountRequest, form: Arguments) -> Reply:
-        """Only the end of the flow is a sign-in, so polls do not fill the audit log."""
+    async def _serve_device_flow(self, incoming: MountRequest, form: Arguments) -> Reply:
+        """Starts or polls the device flow. Only its outcome is audited, so polls do not fill the audit log."""
         address, provider = incoming.request.address, form["provider"]
         if (listener := self._context.token_listener()) is None:
             hint = "set [listen] tokens in the node's configuration file, and restart the node"
@@ -98,9 +102,9 @@ class SignInRoutes:
 
         async def work() -> Reply:
             await self._context.middleware.screen(request)
-            row, word = await self._sign_in.token_for(provider, claims)
+            row, secret = await self._sign_in.token_for(provider, claims)
             await self._admit(request, bearer_of(row))
-            return json_reply({"token": word, "name": row.name, "grpc": listener[0], "authority": listener[1]})
+            return json_reply({"token": secret, "name": row.name, "grpc": listener[0], "authority": listener[1]})
 
         return await run_request(self._context.middleware, request, work())
 
@@ -139,6 +143,6 @@ class SignInRoutes:
         return failed(incoming, error, await self._frame.sign_in(go_to, self._sign_in.providers(), error))
 
 
-def _own(wanted: str) -> str:
+def _restrict_url(url: str) -> str:
     """Returns where to go after signing in, which is never outside of the console."""
-    return wanted if _OWN_ADDRESS.fullmatch(wanted) else ROOT
+    return url if _OWN_ADDRESS.fullmatch(url) else ROOT

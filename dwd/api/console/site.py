@@ -1,9 +1,9 @@
-"""Answers the requests of browsers.
+"""Handles the console's HTTP requests.
 
-A request is judged in this order: its Host, its way here, its origin, its session, and its CSRF token unless it only
-reads. Invariant: without a session there are only the static files and the sign-in pages.
-Signing in goes by this node's newest copy of the control group, so it works without a quorum.
-Single sign-on needs one.
+A request's Host, transport security, origin and session are checked in that order. Writes also need a CSRF token.
+Sign-in uses the local replica of the control group, so it works without a quorum. Single sign-on needs one.
+
+Invariant: without a session, only the static files and the sign-in pages are served.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _log = structlog.get_logger("dwd.console")
 
 
 class Site:
-    """The console of one node. It reads its files when it is made, so make it in a thread."""
+    """The console of one node. The constructor reads files, so call it in a thread."""
 
     def __init__(self, context: ConsoleContext, pages: Sequence[Page]) -> None:
         self._options = context.options
@@ -64,11 +64,13 @@ class Site:
             (route.method, route) for page in pages for route in page.transfers
         ]
         targets += [(method, page) for page in pages for method in ("GET", "POST")]
-        self._routes = [Route(method=method, template=Template(one.path), target=one) for method, one in targets]
+        self._routes = [
+            Route(method=method, template=Template(target.path), target=target) for method, target in targets
+        ]
 
     async def answer(self, incoming: MountRequest) -> Reply:
         """Answers any request. Every answer carries the headers that protect the browser."""
-        session = self._session_of(incoming)
+        session = self._find_session(incoming)
         try:
             self._admit(incoming)
             reply = await self._route(incoming, session)
@@ -79,20 +81,20 @@ class Site:
     async def close(self) -> None:
         await self.live.close()
 
-    def _session_of(self, incoming: MountRequest) -> Session | None:
-        """Two cookies in force mean that another port of this host has planted one, so neither counts."""
+    def _find_session(self, incoming: MountRequest) -> Session | None:
+        """Returns the request's session. Two valid cookies mean that another port planted one, so both are ignored."""
         sent = browsers.cookies(incoming.head.headers, browsers.cookie_name(self._options, secure=incoming.secure))
-        found = {session for session in map(self.sessions.find, sent) if session is not None}
-        return found.pop() if len(found) == 1 else None
+        sessions = {session for session in map(self.sessions.find, sent) if session is not None}
+        return sessions.pop() if len(sessions) == 1 else None
 
     def _admit(self, incoming: MountRequest) -> None:
         try:
-            self._require_safe_way(incoming)
+            self._require_safe_transport(incoming)
         except DwError as error:
             self._middleware.refuse(incoming.request.next(VISIT, Effect.LOOK), error)
             raise
 
-    def _require_safe_way(self, incoming: MountRequest) -> None:
+    def _require_safe_transport(self, incoming: MountRequest) -> None:
         headers = incoming.head.headers
         browsers.require_host(headers.get("host", ""), self._options, secure=incoming.secure)
         if not incoming.private and not incoming.head.raw_path.startswith(STATIC):
@@ -104,7 +106,7 @@ class Site:
         head = incoming.head
         path, reads = head.raw_path.removesuffix("/"), head.method in {"GET", "HEAD"}
         if reads and path.startswith(STATIC):
-            return self._static(path.removeprefix(STATIC))
+            return self._serve_static(path.removeprefix(STATIC))
         if f"{path}/".startswith(f"{SIGN_IN}/"):
             return await self._sign_in.answer(incoming, path, session)
         if session is None:
@@ -124,7 +126,7 @@ class Site:
         return await self._show(target, view, session) if reads else await self._act(target, view, incoming)
 
     async def _check(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
-        """Takes the visit itself through the middleware. The calls that it leads to are requests of their own."""
+        """Runs the page request through the middleware. The admin calls that it makes are checked separately."""
         identify(incoming.request, session.peer, self.sessions.role(session))
         action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(incoming.head.raw_path.removesuffix("/"), VISIT)
         request = incoming.request.next(action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK)
@@ -144,15 +146,15 @@ class Site:
     ) -> tuple[Page | TransferRoute, View]:
         for route in self._routes:
             if route.method == method and (variables := route.template.match(path)) is not None:
-                asked = {name: query[name] for name in route.target.query if query.get(name)}
-                return route.target, self._view(incoming.request, session, path, asked | variables)
+                parameters = {name: query[name] for name in route.target.query if query.get(name)}
+                return route.target, self._view(incoming.request, session, path, parameters | variables)
         raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
 
     def _view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
         role, api = self.sessions.role(session), self._api.during(incoming)
         return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
 
-    def _static(self, name: str) -> Reply:
+    def _serve_static(self, name: str) -> Reply:
         if (file := self._renderer.files.get(name)) is None:
             raise NotFound("console.no_page", "file not found", hint="reload the page")
         headers = {"Content-Type": file.media_type, "Cache-Control": "max-age=31536000, immutable"}
@@ -164,7 +166,7 @@ class Site:
 
     async def _show(self, page: Page, view: View, session: Session) -> Reply:
         values = await loaded(page.load(view)) if page.load is not None else {}
-        parts = _parts(page)
+        parts = _list_parts(page)
         rendered = await asyncio.gather(*(self.live.first(owner, part, view) for owner, part in parts))
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
         return html_reply(await self._frame.page(page, view, session, values, by_name))
@@ -174,7 +176,7 @@ class Site:
         page, view = self._find(incoming, session, "GET", path, dict(reversed(parse_query(query))))
         if isinstance(page, TransferRoute):
             raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
-        events = self.live.events(session, view, _parts(page))
+        events = self.live.events(session, view, _list_parts(page))
         await anext(events)
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
 
@@ -193,15 +195,15 @@ class Site:
     async def _transfer(self, route: TransferRoute, transfer: Transfer, session: Session) -> Reply:
         reply = await route.handle(transfer)
         if reply.stream is not None:
-            stream = self._while_allowed(reply.stream, session)
+            stream = self._stream_while_allowed(reply.stream, session)
             _ = await anext(stream)
             reply = replace(reply, stream=stream)
         if route.method != "GET":
             self._changed()
         return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
 
-    async def _while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
-        """Yields an empty piece first. From then on, closing it closes `chunks`."""
+    async def _stream_while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
+        """Yields chunks while the session is authorized. After its first, empty chunk, closing it closes `chunks`."""
         async with aclosing(chunks):
             yield b""
             async for chunk in chunks:
@@ -213,14 +215,14 @@ class Site:
         self.live.refresh()
 
     async def _refuse(self, incoming: MountRequest, session: Session | None, error: DwError) -> Reply:
-        """Scripts get the failure as JSON, and people as a page."""
+        """Returns the error as JSON for scripts, and as a page or a sign-in redirect for navigation."""
         head = incoming.head
         if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
             message = " ".join(filter(None, map(sentence, (error.message, error.hint))))
             return failed(incoming, error, json.dumps({"message": message, "code": error.code}), "application/json")
         if isinstance(error, Unauthenticated):
-            asked = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
-            return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=asked if asked != ROOT else "")})
+            url = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
+            return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=url if url != ROOT else "")})
         trusted = session is not None and not session.ended and incoming.record.caller
         viewer = (
             (session, self._view(incoming.request, session, head.raw_path, {}))
@@ -231,5 +233,5 @@ class Site:
         return failed(incoming, error, await self._frame.error(error, title, viewer))
 
 
-def _parts(page: Page) -> list[tuple[Page, Part]]:
+def _list_parts(page: Page) -> list[tuple[Page, Part]]:
     return [(FRAME, CLUSTER), *((page, part) for part in page.parts)]

@@ -1,6 +1,6 @@
 """Roles, and the rights that a service gives for each of its methods. docs/rights.md lists them all.
 
-Services that only nodes call are recognised by their package. A test fails for any method that is in neither group.
+Services that only nodes call are recognized by their package. A test fails for any method that is in neither group.
 Only admins let nodes join, because whoever runs a node holds the cluster's keys.
 """
 
@@ -18,22 +18,23 @@ NODE_SERVICES = (
     "/dwd.upgrade.v1.Migrating/",
     "/dwd.geo.v1.Delegation/",
 )
-"""What nodes call among themselves, and nobody else."""
+"""The path prefixes of the services that only nodes may call."""
 
 ADMINS = frozenset({Role.ADMIN})
 RUNNING = ADMINS | {Role.OPERATOR}
-"""Who changes what the cluster does."""
+"""The roles that may operate the cluster."""
 CONTENTS = RUNNING | {Role.BACKUP}
-"""Who reads what users stored."""
+"""The roles that may read object data."""
 EVERYBODY = frozenset(Role)
 NOBODY = frozenset[Role]()
 
 
 @frozen
 class Access:
-    """Who may call one method. `without_control`: also where this node's copy of control is too old to go by; such
-    methods look, or recover a quorum that is lost. `effect` is needed only where `dwd.api.admin.rpc.middleware.calls`
-    would guess wrong.
+    """Defines who may call one method.
+
+    `without_control` allows the call while the local replica of the control group is stale. It is meant for status and
+    quorum recovery. Set `effect` only if `dwd.api.admin.rpc.middleware.calls` would infer the wrong one.
     """
 
     roles: frozenset[Role] = NOBODY
@@ -60,12 +61,12 @@ SET_POLICY = Access(roles=RUNNING, effect=Effect.POLICY)
 
 
 def denied(role: Role, what: str, roles: frozenset[Role]) -> PermissionDenied:
-    """The refusal of a call that other roles may make."""
-    able = " or ".join(role_name(one) for one in sorted(roles, reverse=True))
+    """Returns a PermissionDenied error whose hint names the roles that are allowed."""
+    names = " or ".join(role_name(allowed) for allowed in sorted(roles, reverse=True))
     return PermissionDenied(
         "access.role",
         f"the role {role_name(role)} {what}",
-        hint=f"contact an operator with the role {able}; see `dwctl operator list`" if able else "",
+        hint=f"contact an operator with the role {names}; see `dwctl operator list`" if names else "",
         role=role_name(role),
     )
 

@@ -53,7 +53,7 @@ class JobSpec:
     name: str
     roles: frozenset[Role]
     build: str
-    """Returns job kinds, among them this one."""
+    """Names a factory that returns job kinds, including this one."""
     endless: bool = False
     """Its jobs mostly wait, so they do not count against a node's limit of running jobs."""
     costly_plan: bool = False
@@ -63,7 +63,7 @@ class JobSpec:
     check_start: str = ""
     """Names an async function of the context and the role, which raises to refuse a start."""
     check_change: str = ""
-    """Names the same for pausing, resuming and cancelling. It also takes the job's row."""
+    """Like `check_start`, for pausing, resuming and canceling. It also receives the job's row."""
 
 
 @frozen(kw_only=False)
@@ -75,7 +75,7 @@ class WorkerSpec:
 
     name: str
     build: str
-    """Returns workers, among them this one."""
+    """Names a factory that returns workers, including this one."""
     when: Condition = always
     pace: float = PACE_DEFAULT
     wakes_on: frozenset[Part] = frozenset()
@@ -106,11 +106,11 @@ class ExtensionPoint(Generic[T]):
 
     async def in_use(self, context: object) -> list[T]:
         """Loads the contributions whose condition holds. Raises Unavailable."""
-        return [await lazy.load(one.reference) for one in self.registered if one.when(context)]
+        return [await lazy.load(extension.reference) for extension in self.registered if extension.when(context)]
 
     def all(self) -> list[T]:
         """Loads every contribution, on the calling thread. Raises Unavailable."""
-        return [lazy.load_now(one.reference) for one in self.registered]
+        return [lazy.load_now(extension.reference) for extension in self.registered]
 
 
 @frozen
@@ -125,16 +125,16 @@ class Feature:
     workers: tuple[WorkerSpec, ...] = ()
     settings: tuple[AnySetting, ...] = ()
     admin_only: tuple[str, ...] = ()
-    """Only admins change the settings, and pause the workers, whose names begin so."""
+    """Name prefixes of the settings and workers that only admins may change or pause."""
     audited_fields: str = ""
     """Text fields of its requests, separated by spaces, that the audit log may hold besides the common ones.
 
     A name applies to all services, so it must be one that holds no secret anywhere.
     """
     audited_arguments: str = ""
-    """The same for the arguments of its jobs."""
+    """Like `audited_fields`, for the arguments of its jobs."""
     declared_fields: tuple[str, ...] = ()
-    """Names one field in each module that declares some. `dwctl validate` loads these modules."""
+    """A reference to one validated field in each module that declares any, so `dwctl validate` can load them."""
     extensions: tuple[Extension, ...] = ()
     start: str = ""
     """Runs before the node listens. It installs what has to apply from the first request on."""

@@ -29,7 +29,7 @@ CATALOGUE: dict[str, AnySetting] = {}
 
 
 def register(*features: Feature) -> None:
-    """Raises InvariantViolation if a name is taken, or if a feature comes before one that it needs."""
+    """Registers features. Raises InvariantViolation for a duplicate name or an unregistered dependency."""
     for feature in features:
         if missing := set(feature.needs) - REGISTERED.keys():
             raise InvariantViolation(f"the feature {feature.name} must come after {', '.join(sorted(missing))}")
@@ -42,7 +42,7 @@ def register(*features: Feature) -> None:
         for service in feature.services:
             BUILDS[service.name] = service.build
             BUILDS.update((f"{service.name}/{method}", build) for method, build in service.builds.items())
-            METHODS.update((f"{PREFIX}{service.name}/{method}", one) for method, one in service.access.items())
+            METHODS.update((f"{PREFIX}{service.name}/{method}", access) for method, access in service.access.items())
         for extension in feature.extensions:
             extension.point.registered.append(extension)
     for name in sorted(CATALOGUE):
@@ -55,13 +55,13 @@ def service_descriptor(name: str) -> Any:
 
 
 def method_descriptor(method: str) -> Any:
-    """Does the same for a method such as "Jobs/StartJob"."""
+    """Returns the protobuf descriptor of a method such as "Jobs/StartJob"."""
     service, _, name = method.partition("/")
     return service_descriptor(service).methods_by_name[name]
 
 
 def require_method(role: Role, method: str) -> None:
-    """Raises PermissionDenied when an operator of this role may not call the method, which some operators may."""
+    """Raises PermissionDenied unless an operator with this role may call the method."""
     roles = METHODS[method].roles
     if role not in roles:
         raise denied(role, f"is not allowed to call {method.rpartition('/')[2]}", roles)
@@ -73,6 +73,6 @@ def job_roles(kind: str) -> frozenset[Role]:
 
 
 def _add(table: dict[str, Any], declared: Iterable[Any]) -> None:
-    for one in declared:
-        if table.setdefault(one.name, one) is not one:
-            raise InvariantViolation(f"{one.name} is declared twice")
+    for entry in declared:
+        if table.setdefault(entry.name, entry) is not entry:
+            raise InvariantViolation(f"{entry.name} is declared twice")

@@ -1,8 +1,8 @@
-"""Who sent a request: the token in its head, by this node's copy of control.
+"""Authenticates bearer tokens against the local replica of the control group.
 
-Control confirms the copy every second (`dwd.meta.freshness`): a token that was revoked is refused here at most five
-seconds later. A copy that is older authenticates nobody, but for operations that look at a cluster without a quorum or
-recover it: those go by the newest rows known here, as `dwd.api.plugins.access` has it for operators' certificates.
+The replica's freshness is confirmed every second (`dwd.meta.freshness`), so a revoked token is refused within five
+seconds. A stale replica authenticates only status and recovery operations, which must work without a quorum.
+`dwd.api.plugins.access` makes the same exception for operators' certificates.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ UNKNOWN_TOKEN = "rest.unknown_token"  # noqa: S105 - the code of an error
 
 
 class Tokens(Protocol):
-    """Where tokens are found."""
+    """Looks up API tokens and their users."""
 
     async def find(self, token: str, *, fresh: bool) -> tuple[ApiTokenRow | None, UserRow | None]:
-        """The token and the user as whom it acts. Raises Unavailable when what is known is not `fresh` enough."""
+        """Returns a token and its user. With `fresh`, raises Unavailable if the local data is stale."""
         ...
 
     async def rights_of(self, user: str) -> Rights | None:
@@ -43,7 +43,7 @@ class Tokens(Protocol):
 
 
 class ControlTokens:
-    """Implements `Tokens` over this node's copy of control."""
+    """Implements `Tokens` over the local replica of the control group."""
 
     def __init__(self, view: ControlView, freshness: Freshness) -> None:
         self._view = view
@@ -64,34 +64,36 @@ class ControlTokens:
 
 
 class Authenticator:
-    """Tells callers by their tokens."""
+    """Identifies callers by their tokens."""
 
     def __init__(self, tokens: Tokens, clock: Clock) -> None:
         self._tokens = tokens
         self._clock = clock
 
     async def authenticate(self, head: RequestHead, sender: Sender, *, private: bool, fresh: bool = True) -> Principal:
-        """Whose token the request carries. `private`: nobody on the way could read it; `fresh`: as `Tokens.find` has
-        it. Raises Unauthenticated, PermissionDenied rest.tls_needed, Unavailable.
+        """Authenticates the request's bearer token.
+
+        `private` means that the connection is safe from eavesdropping. `fresh` is passed to `Tokens.find`. Raises
+        Unauthenticated, PermissionDenied rest.tls_needed or Unavailable.
         """
-        token, word = read_authorization(head.headers.get("authorization", ""))
+        token, secret = read_authorization(head.headers.get("authorization", ""))
         if not private:
             raise PermissionDenied(
                 "rest.tls_needed",
                 "the token was sent over plain HTTP and may have been intercepted",
                 hint="revoke the token and use HTTPS; if a proxy in front of dwd terminates TLS, set [rest] tls_proxy",
             )
-        return await self.identify(token, word, _facts(head, sender, self._clock.unix_ms()), fresh=fresh)
+        return await self.identify(token, secret, _facts(head, sender, self._clock.unix_ms()), fresh=fresh)
 
     async def identify(self, token: str, word: str, facts: RequestFacts, *, fresh: bool = True) -> Principal:
-        """Returns who has the token of this id, if `word` is its secret. Raises Unauthenticated and Unavailable."""
+        """Returns the principal of a token id if `word` is its secret. Raises Unauthenticated or Unavailable."""
         row, user = await self._tokens.find(token, fresh=fresh)
         row = require_in_force(word, row, user, self._clock.unix_ms())
-        caller = _caller(row, user, facts, await self._tokens.rights_of(row.user) if row.user else None)
+        caller = _build_caller(row, user, facts, await self._tokens.rights_of(row.user) if row.user else None)
         return Principal(peer=bearer_of(row), caller=caller, role=row.role, scopes=row.scopes)
 
     async def confirm(self, principal: Principal) -> None:
-        """Raises Unauthenticated unless the token is still in force, with the same rights. Raises Unavailable."""
+        """Raises Unauthenticated unless the token is still valid, with the same rights. Raises Unavailable."""
         row, user = await self._tokens.find(principal.peer.name, fresh=True)
         rights = (user.admin, await self._tokens.rights_of(user.name)) if user else None
         if row is None or (row.user and rights != (principal.caller.admin, principal.caller.rights)):
@@ -100,14 +102,14 @@ class Authenticator:
 
 
 def read_authorization(header: str) -> tuple[str, str]:
-    """Returns the id of the token in the header, and its whole word. Raises Unauthenticated."""
-    scheme, _, word = header.partition(" ")
+    """Returns the token's id and its full secret from an Authorization header. Raises Unauthenticated."""
+    scheme, _, secret = header.partition(" ")
     if not scheme:
         raise Unauthenticated("rest.no_token", "the request has no token")
-    token = id_of(word.strip()) if scheme.lower() == "bearer" else None
+    token = id_of(secret.strip()) if scheme.lower() == "bearer" else None
     if token is None:
         raise Unauthenticated("rest.bad_token", "the Authorization header does not contain a valid token for this API")
-    return token, word.strip()
+    return token, secret.strip()
 
 
 def require_in_force(word: str, row: ApiTokenRow | None, user: UserRow | None, now_ms: int) -> ApiTokenRow:
@@ -131,7 +133,7 @@ def bearer_of(row: ApiTokenRow) -> Peer:
     return Peer(kind=PeerKind.BEARER, name=row.token, node_id=None, expires_unix_ms=row.expires_unix_ms, person=person)
 
 
-def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts, rights: Rights | None) -> Caller:
+def _build_caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts, rights: Rights | None) -> Caller:
     if not row.user:
         return OPERATOR
     if user is None:
@@ -140,7 +142,7 @@ def _caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts, rights:
 
 
 def _facts(head: RequestHead, sender: Sender, now_ms: int) -> RequestFacts:
-    """What policies may ask of the request, in S3's words. A header of S3's own does nothing here, so none is told."""
+    """Builds the inputs of S3 policy conditions. It omits x-amz- headers, which have no effect in this API."""
     query = {name: head.query[name] for name in ("delimiter", "prefix") if name in head.query}
     if "limit" in head.query:
         query["max-keys"] = head.query["limit"]

@@ -1,4 +1,4 @@
-"""The map of failure domains, and what the loss of each would cost now."""
+"""The page that shows the failure domains and the impact of losing each."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import counted
 
 DEVICES_MAX = 300
-"""The map of a larger cluster ends at its nodes."""
+"""With more devices than this, the map shows only nodes."""
 LEVELS = ("zone", "rack", "node", "device")
 
 
@@ -52,29 +52,31 @@ def loss_of(cost: Any) -> Loss:
 
 
 def nested(domains: Iterable[Any]) -> list[Domain]:
-    """Returns all domains, each with those inside it. The first is the region."""
-    every: list[Domain] = []
+    """Links a depth-first list of domains into a tree, and returns all of them. The first is the region."""
+    all_domains: list[Domain] = []
     path: list[Domain] = []
     for domain in domains:
-        every.append(Domain(report=domain, loss=loss_of(domain.if_lost)))
+        all_domains.append(Domain(report=domain, loss=loss_of(domain.if_lost)))
         del path[domain.depth :]
         if path:
-            path[-1].inside.append(every[-1])
-        path.append(every[-1])
-    return every
+            path[-1].inside.append(all_domains[-1])
+        path.append(all_domains[-1])
+    return all_domains
 
 
-async def _domains(view: View) -> Values:
+async def _load_domains(view: View) -> Values:
     status = await view.look("Admin/ClusterStatus")
     tree = await view.look("Topology/ShowTree", down_to="device" if len(status.devices) <= DEVICES_MAX else "node")
     domains = nested(tree.domains)
     worst = {}
     for level in LEVELS:
-        if state := [
-            one for one in domains if one.report.level == level and one.report.health not in {"down", "unreachable"}
+        if live := [
+            domain
+            for domain in domains
+            if domain.report.level == level and domain.report.health not in {"down", "unreachable"}
         ]:
-            rank = max(one.loss.rank for one in state)
-            worst[level] = [one for one in state if one.loss.rank == rank], len(state)
+            rank = max(domain.loss.rank for domain in live)
+            worst[level] = [domain for domain in live if domain.loss.rank == rank], len(live)
     return {
         "region": domains[0],
         "now": loss_of(tree.now),
@@ -85,13 +87,13 @@ async def _domains(view: View) -> Values:
     }
 
 
-async def _regions(view: View) -> Values:
+async def _load_regions(view: View) -> Values:
     return {"regions": (await view.look("Regions/ListRegions")).regions}
 
 
 async def _goals(view: View) -> Values:
-    found = await view.look("Topology/ListGoals")
-    return {"goals": sorted(found.goals, key=lambda one: one.state == "kept"), "more": found.more}
+    listing = await view.look("Topology/ListGoals")
+    return {"goals": sorted(listing.goals, key=lambda goal: goal.state == "kept"), "more": listing.more}
 
 
 PAGES = (
@@ -101,8 +103,8 @@ PAGES = (
         template="topology.html",
         section=Section.WATCH,
         parts=(
-            Part(name="domains", load=_domains, seconds=10),
-            Part(name="regions", load=_regions, seconds=30),
+            Part(name="domains", load=_load_domains, seconds=10),
+            Part(name="regions", load=_load_regions, seconds=30),
             Part(name="goals", load=_goals, seconds=30),
         ),
     ),

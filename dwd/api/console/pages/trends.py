@@ -15,7 +15,7 @@ def trend(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
     async def load(view: View) -> Values:
         span = chosen_span(view)
         past = await recorded(view, [{"metric": metric, "read": "max", "by": [by], "combine": combine}], SPANS[span])
-        highest = sorted(past.series(0).items(), key=lambda one: -max(value or 0 for value in one[1]))
+        highest = sorted(past.series(0).items(), key=lambda series: -max(value or 0 for value in series[1]))
         lines = [Line(label=label, values=values) for label, values in sorted(highest[:LINES_MAX])]
         return {"graph": Graph(unix_ms=past.unix_ms, lines=lines, unit=unit), "spans": SPANS, "span": span}
 

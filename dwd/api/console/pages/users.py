@@ -14,29 +14,29 @@ from dwd.meta.core.control.iam.entities import STS_USER
 
 
 async def _list_users(view: View) -> list[Any]:
-    """Omits the internal user whose keys seal sessions."""
+    """Lists the users, except the internal one whose keys encrypt session tokens."""
     return [user for user in (await view.look("Admin/ListUsers")).users if user.name != STS_USER]
 
 
 async def _users(view: View) -> Values:
     users, word = await _list_users(view), view.arguments["find"].lower()
-    return {"shown": paginate(view, [one for one in users if word in one.name], "find")}
+    return {"shown": paginate(view, [user for user in users if word in user.name], "find")}
 
 
-async def _user(view: View) -> Values:
+async def _load_user(view: View) -> Values:
     name, users = view.arguments["user"], await _list_users(view)
-    if (user := next((one for one in users if one.name == name), None)) is None:
+    if (user := next((entry for entry in users if entry.name == name), None)) is None:
         raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="see `dwctl user list`")
     return {"user": user, "now_ms": view.clock.unix_ms()}
 
 
-async def _keys(view: View) -> Values:
+async def _load_keys(view: View) -> Values:
     users, word = await _list_users(view), view.arguments["find"].lower()
     keys = [key for user in users for key in user.keys if word in f"{key.id} {key.user}".lower()]
     return {"shown": paginate(view, keys, "find"), "now_ms": view.clock.unix_ms()}
 
 
-async def _groups(view: View) -> Values:
+async def _load_groups(view: View) -> Values:
     return {"shown": paginate(view, (await view.look("Iam/ListIamGroups")).groups)}
 
 
@@ -93,8 +93,8 @@ async def _delete_group(view: View, form: Arguments) -> Done:
     return Done(message=f"Deleted group {form['name']}.")
 
 
-_OF_KEYS = {"set-key": _set_key, "delete-key": _delete_key}
-_OF_MEMBERS = {"join": _join, "leave": _leave, **ATTACHING}
+_KEY_ACTIONS = {"set-key": _set_key, "delete-key": _delete_key}
+_MEMBER_ACTIONS = {"join": _join, "leave": _leave, **ATTACHING}
 PAGES = (
     Page(
         path="/ui/users",
@@ -110,9 +110,15 @@ PAGES = (
         path="/ui/users/{user}",
         title="User {user}",
         template="user.html",
-        load=_user,
-        parts=(Part(name="details", load=_user, seconds=None),),
-        actions={"set": _set_user, "delete": _delete_user, "create-key": _create_key, **_OF_KEYS, **_OF_MEMBERS},
+        load=_load_user,
+        parts=(Part(name="details", load=_load_user, seconds=None),),
+        actions={
+            "set": _set_user,
+            "delete": _delete_user,
+            "create-key": _create_key,
+            **_KEY_ACTIONS,
+            **_MEMBER_ACTIONS,
+        },
         files=("pages.css",),
     ),
     Page(
@@ -121,8 +127,8 @@ PAGES = (
         template="keys.html",
         section=Section.ACCESS,
         query=("find", "skip"),
-        parts=(Part(name="access_keys", load=_keys, seconds=None),),
-        actions=_OF_KEYS,
+        parts=(Part(name="access_keys", load=_load_keys, seconds=None),),
+        actions=_KEY_ACTIONS,
         files=("pages.css",),
     ),
     Page(
@@ -131,8 +137,8 @@ PAGES = (
         template="groups.html",
         section=Section.ACCESS,
         query=("skip",),
-        parts=(Part(name="groups", load=_groups, seconds=None),),
-        actions={"create": _create_group, "delete": _delete_group, **_OF_MEMBERS},
+        parts=(Part(name="groups", load=_load_groups, seconds=None),),
+        actions={"create": _create_group, "delete": _delete_group, **_MEMBER_ACTIONS},
         files=("pages.css",),
     ),
 )

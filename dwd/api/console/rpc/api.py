@@ -23,7 +23,7 @@ from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.pki.peers import Peer
 
 SHARED_SECONDS = 1.0
-"""An answer serves everybody of the same role who asks the same within this time."""
+"""How long a reply is cached for identical requests from the same role."""
 SHARED_MAX = 64
 
 Fields = Mapping[str, object]
@@ -48,13 +48,13 @@ class Api:
         return await self._invoker.unary(self._call(peer, role, method, fields))
 
     async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
-        """Calls a method that changes nothing.
+        """Calls a read-only method.
 
-        A look at the cluster's state passes no middleware, and all viewers of one role share its answer.
+        Reads of the cluster's state skip the middleware, and all viewers with the same role share the reply.
         """
-        if calls.effect_of(method) is not Effect.LOOK:  # each look at objects is checked and recorded by itself
+        if calls.effect_of(method) is not Effect.LOOK:  # each object access is authorized and audited
             return await self.call(peer, role, method, fields)
-        key = role, method, _request(method, fields).SerializeToString(deterministic=True)
+        key = role, method, _build_request(method, fields).SerializeToString(deterministic=True)
         if (shared := self._shared.get(key)) is None:
             if len(self._shared) >= SHARED_MAX:
                 del self._shared[next(iter(self._shared))]
@@ -84,18 +84,18 @@ class Api:
         first = await anext(requests)
 
         async def messages() -> AsyncIterator[Any]:
-            yield _request(method, first)
+            yield _build_request(method, first)
             async for fields in requests:
-                yield _request(method, fields)
+                yield _build_request(method, fields)
 
         return await self._invoker.upload(self._call(peer, role, method, first), messages())
 
     def _call(self, peer: Peer, role: Role, method: str, fields: Fields) -> AdminCall:
-        return AdminCall(self.origin, peer, role, method, partial(_request, method, fields))
+        return AdminCall(self.origin, peer, role, method, partial(_build_request, method, fields))
 
 
 class _Shared:
-    """One answer. Whoever holds `asking` fetches it, and the others wait."""
+    """A cached reply. The holder of the `asking` lock fetches it while other callers wait."""
 
     def __init__(self) -> None:
         self.asking = asyncio.Lock()
@@ -103,7 +103,7 @@ class _Shared:
         self.until = float("-inf")
 
 
-def _request(method: str, fields: Fields) -> Any:
+def _build_request(method: str, fields: Fields) -> Any:
     try:
         return message_factory.GetMessageClass(method_descriptor(method).input_type)(**fields)
     except ValueError:  # a number out of range, or text that is not UTF-8; the error would quote it

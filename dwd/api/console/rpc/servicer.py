@@ -17,7 +17,7 @@ from dwd.pb.admin.v1 import console_pb2_grpc
 
 class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
     def __init__(self, context: AdminContext, console: tuple[Links, Callable[[], str]] | None) -> None:
-        """`console` holds the links, and returns an origin like "https://n1.example:7490". None: it is off."""
+        """`console` is the link store and a function that returns the console's origin, or None if disabled."""
         self._context = context
         self._console = console
 
@@ -27,6 +27,6 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
             raise Conflict("console.disabled", "the console is disabled on this node", hint=hint)
         (links, origin), peer = self._console, peer_of(context)
         role = self._context.role_of(peer)
-        # The code stands in the fragment, which browsers send to nobody: no proxy logs it, and no preview uses it up.
+        # The code is in the fragment, which browsers never send: no proxy logs it, and no preview uses it up.
         path = f"{SIGN_IN}#{links.make(peer)}"
         return pb.SignInLink(origin=origin(), path=path, seconds=LINK_SECONDS, role=role_name(role))

@@ -27,16 +27,16 @@ from dwd.runtime.files import Buffer
 
 KEYS_MAX = 1_000
 BODY_BYTES_MAX = 2 * MIB
-"""A thousand of the longest keys take half of it: clients that escape what is not ASCII write more bytes."""
+"""Twice the size of a thousand of the longest keys, because some clients escape non-ASCII characters."""
 
 Result = TypeVar("Result")
 GETS_AT_ONCE = 8
 BLOB_BYTES_MAX = 256 * KIB
 """Larger blobs are read one by one, as streams."""
 WINDOW_BYTES = GETS_AT_ONCE * BLOB_BYTES_MAX * 8 // 3
-"""What a window takes: base64 makes 4 bytes of 3, and stands in the documents and in their lines."""
+"""The memory for one window of blobs. Base64 adds a third, and is held in both the documents and their JSON."""
 DELETES_AT_ONCE = 32
-"""Each is a command of its own in the log, and they share its batches."""
+"""Each delete is a separate Raft command, and concurrent ones share log batches."""
 
 
 class Keys(RequestBody):
@@ -73,7 +73,7 @@ class Deleted(Document):
 async def windows(
     keys: Sequence[str], size: int, work: Callable[[str], Coroutine[Any, Any, Result]]
 ) -> AsyncGenerator[list[Result], None]:
-    """The results of `work` on the keys in their order, of `size` keys at a time."""
+    """Runs `work` on `size` keys at a time, and yields each window's results in key order."""
     for start in range(0, len(keys), size):
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(work(key)) for key in keys[start : start + size]]
@@ -110,7 +110,7 @@ async def handle_get(exchange: Exchange) -> Reply:
     keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
     # Whether the caller may read is asked for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
-    lines = _lines(exchange, bucket, keys)
+    lines = _stream_lines(exchange, bucket, keys)
     await anext(lines)
     return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
 
@@ -154,25 +154,26 @@ async def handle_delete(exchange: Exchange) -> Reply:
             return failure(exchange, key, error)
         return key
 
-    found = [result async for window in windows(keys, DELETES_AT_ONCE, delete) for result in window]
+    outcomes = [result async for window in windows(keys, DELETES_AT_ONCE, delete) for result in window]
     document = Deleted(
-        deleted=[one for one in found if isinstance(one, str)],
-        failed=[one for one in found if isinstance(one, Failure)],
+        deleted=[outcome for outcome in outcomes if isinstance(outcome, str)],
+        failed=[outcome for outcome in outcomes if isinstance(outcome, Failure)],
     )
     return json_reply(document.model_dump())
 
 
-async def _lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer, None]:
-    """An empty piece once the first window of blobs is at hand, then a piece for each. A window keeps its room until
-    the client has taken it: where that takes long, the room is lent to others.
+async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer, None]:
+    """Yields an empty chunk once the first window is read, and then one chunk of JSON lines per window.
+
+    A window holds its memory budget until the client has received it. A slow client's budget is lent to others.
     """
-    room = exchange.context.filling
+    budget = exchange.context.filling
     async with aclosing(windows(keys, GETS_AT_ONCE, lambda key: _read(exchange, bucket, key))) as reading:
         for start in range(0, len(keys), GETS_AT_ONCE):
-            async with room.holding(
+            async with budget.holding(
                 WINDOW_BYTES, deadline=exchange.deadline(), line=exchange.request_id, lend_after=LEND_SECONDS
             ):
-                piece = b"".join([encode(one.model_dump()) + b"\n" for one in await anext(reading)])
+                piece = b"".join([encode(result.model_dump()) + b"\n" for result in await anext(reading)])
                 if not start:
                     yield b""
                 yield piece
