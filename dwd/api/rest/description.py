@@ -29,14 +29,14 @@ OPERATION = Operation(
 
 
 def all_endpoints(invoker: AdminInvoker, added: Iterable[Endpoint], probes: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
-    """Builds the schemas of all services, so call it in a thread."""
+    """Returns all REST endpoints. It builds the schemas of all services, so call it in a thread."""
     endpoints = (*ENDPOINTS, *added, *admin_endpoints(invoker), *probes)
     return (*endpoints, description(endpoints, VERSION, admin_tags()))
 
 
 def description(endpoints: Iterable[Endpoint], version: str, tags: Mapping[str, str] = NO_TAGS) -> Endpoint:
-    """Tells of `endpoints` and of itself; `tags`: what some groups of them are about."""
-    operations = [*(one.operation for one in endpoints), OPERATION]
+    """Returns the endpoint that serves the OpenAPI document. `tags` maps tags to their descriptions."""
+    operations = [*(endpoint.operation for endpoint in endpoints), OPERATION]
 
     @cache
     def document() -> bytes:

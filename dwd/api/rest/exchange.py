@@ -48,10 +48,9 @@ IDEMPOTENCY_KEY = declare(
 )
 JSON_DEPTH_MAX = 16
 JSON_VALUES_MAX = 4_000
-"""What is made of them is made in one go, which takes some milliseconds."""
+"""The most values in a JSON body. They are converted without yielding, which takes a few milliseconds."""
 BodyT = TypeVar("BodyT", bound="RequestBody")
-_OF_BODY = ("content-length", "transfer-encoding", "content-md5")
-"""Headers that say something of the body."""
+_BODY_HEADERS = ("content-length", "transfer-encoding", "content-md5")
 _SHA256 = re.compile(r"(?:^|,)\s*sha-256=:([A-Za-z0-9+/=]+):\s*(?=$|,|;)")
 
 
@@ -69,18 +68,18 @@ class RestContext:
 
 @frozen
 class Exchange:
-    """One request that was admitted. `principal` is None where anybody may ask."""
+    """An admitted request. `principal` is None for operations that need no token."""
 
     head: RequestHead
     """Its bucket and key are those that the path names."""
     variables: Mapping[str, str]
-    """Of the path, decoded."""
+    """The decoded path variables."""
     principal: Principal | None
     source: BodySource
     context: RestContext
     request: Request
     local: bool = False
-    """A program on this machine asks for itself. Only operations for anybody are told."""
+    """Whether the request comes directly from this machine. It is set only for operations that need no token."""
 
     @property
     def request_id(self) -> str:
@@ -88,14 +87,14 @@ class Exchange:
 
     @property
     def bearer(self) -> Principal:
-        """Who calls."""
+        """The authenticated principal."""
         if self.principal is None:
             raise InvariantViolation("an unauthenticated operation asked for its caller")
         return self.principal
 
     @property
     def caller(self) -> Caller:
-        """Who calls, to the object API."""
+        """The caller's identity for the object API."""
         return self.bearer.caller
 
     @property
@@ -103,7 +102,7 @@ class Exchange:
         return self.context.objects
 
     def part(self, effect: Effect, key: str) -> AbstractAsyncContextManager[None]:
-        """Has the work inside checked and recorded as the access to one blob of a batch."""
+        """Returns a context that authorizes and audits the access to one blob of a batch."""
         return self.context.middleware.passing(self.request.part(effect, self.head.bucket, key))
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
@@ -111,13 +110,13 @@ class Exchange:
         require(self.bearer.role, self.bearer.scopes, need, bucket, start)
 
     def require_reach(self, need: Need, bucket: str) -> None:
-        """As `require`, for something in the bucket: what it is about is judged by itself."""
+        """Raises PermissionDenied unless the token covers part of the bucket. Keys must be checked separately."""
         require(self.bearer.role, (), need, bucket)
         if not reaches(self.bearer.scopes, bucket):
             require(self.bearer.role, self.bearer.scopes, need, bucket)
 
     def require_user(self) -> None:
-        """Raises PermissionDenied rest.no_user for an operator's token, which acts as nobody who could own things."""
+        """Raises PermissionDenied rest.no_user for an operator's token, which has no user to own resources."""
         if self.bearer.is_operator:
             raise PermissionDenied(
                 "rest.no_user",
@@ -126,31 +125,32 @@ class Exchange:
             )
 
     async def document(self, model: type[BodyT], bytes_max: int) -> BodyT:
-        """The JSON body. Raises InvalidArgument rest.bad_body, and what `json_object` does."""
+        """Reads and validates the JSON body. Raises InvalidArgument rest.bad_body, and as `json_object` does."""
         return model.parse(await self.json_object(bytes_max))
 
     async def json_object(self, bytes_max: int) -> dict[str, Json]:
-        """The object in the body; an empty one where there is no body. Raises InvalidArgument rest.media_type,
-        rest.bad_body, validation.json, and what `body` does.
+        """Reads the body as a JSON object. An empty body gives an empty object.
+
+        Raises InvalidArgument rest.media_type, rest.bad_body or validation.json, and the errors of `body`.
         """
         kind = self.head.headers.get("content-type", JSON).partition(";")[0].strip().lower()
         if kind != JSON:
             raise InvalidArgument("rest.media_type", f"unsupported content type {kind[:64]}", hint=f"send {JSON}")
         data = await self.body().read_all(bytes_max)
         reading = read_json(data or b"{}", bytes_max=bytes_max, depth_max=JSON_DEPTH_MAX, values_max=JSON_VALUES_MAX)
-        found = await in_turns(reading)
-        if not isinstance(found, dict):
+        parsed = await in_turns(reading)
+        if not isinstance(parsed, dict):
             raise InvalidArgument("rest.bad_body", "the body is not a JSON object")
-        return found
+        return parsed
 
     def body(self) -> UploadBody:
-        """The body, to be read at most once. Raises InvalidArgument when its head already cannot hold."""
+        """Returns the body, which can be read only once. Raises InvalidArgument if its headers are invalid."""
         headers = self.head.headers
-        kept = {name: headers[name] for name in _OF_BODY if name in headers}
+        body_headers = {name: headers[name] for name in _BODY_HEADERS if name in headers}
         options = self.context.options
         return UploadBody(
             self.source,
-            plan_payload(kept, content_sha256(headers.get("content-digest")) or UNSIGNED_PAYLOAD),
+            plan_payload(body_headers, content_sha256(headers.get("content-digest")) or UNSIGNED_PAYLOAD),
             None,
             self.context.executor,
             filling=self.context.filling,
@@ -159,15 +159,15 @@ class Exchange:
         )
 
     def idempotency_key(self) -> str:
-        """Empty where the request has none. Raises InvalidArgument rest.idempotency_key."""
-        found = self.head.headers.get("idempotency-key")
-        if found is None:
+        """Returns the Idempotency-Key header, or "". Raises InvalidArgument rest.idempotency_key."""
+        key = self.head.headers.get("idempotency-key")
+        if key is None:
             return ""
-        IDEMPOTENCY_KEY.check(found)
-        return found
+        IDEMPOTENCY_KEY.check(key)
+        return key
 
     def refuse_idempotency_key(self) -> None:
-        """Raises InvalidArgument rest.idempotency_not_offered: who sends a key must not believe that it is kept."""
+        """Raises InvalidArgument rest.idempotency_not_offered if a key was sent, so it is not silently ignored."""
         if "idempotency-key" in self.head.headers:
             raise InvalidArgument(
                 "rest.idempotency_not_offered",
@@ -176,7 +176,7 @@ class Exchange:
             )
 
     def deadline(self, transfer_bytes: int = 0) -> float:
-        """When an operation that moves so many bytes must be done, on the monotonic clock."""
+        """Returns the monotonic deadline for an operation that transfers this many bytes."""
         return self.context.clock.monotonic() + self.context.options.transfer_seconds(transfer_bytes)
 
 
@@ -185,13 +185,13 @@ Handler = Callable[[Exchange], Awaitable[Reply]]
 
 @frozen
 class Endpoint:
-    """An operation and what carries it out."""
+    """An operation and its handler."""
 
     operation: Operation
     handle: Handler
     effect: Effect = Effect.LOOK
     method: str = ""
-    """Its name in the admin API. The handler of such an endpoint has the request admitted, once it has the message."""
+    """The admin API method, if any. Its handler runs admission itself, after it has read the message."""
 
 
 def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Mapping[str, str] | None = None) -> Reply:

@@ -20,20 +20,20 @@ class MountRequest:
     body: BodySource
     record: AccessRecord
     request: Request
-    """It says where the visit comes from. The mount takes it through the middleware."""
+    """The request's origin. The mount must pass it through the middleware."""
     secure: bool
     """It came over TLS, to this listener or to a proxy in front of it."""
     private: bool
-    """Nobody on the way could read it."""
+    """Whether the connection is safe from eavesdropping."""
 
 
 class Mount(Protocol):
-    """What answers below one path."""
+    """A handler for all requests under one path prefix."""
 
     async def answer(self, incoming: MountRequest) -> Reply: ...
 
     async def close(self) -> None:
-        """Ends the answers that would never end by themselves."""
+        """Ends the streaming responses that would otherwise stay open."""
         ...
 
 

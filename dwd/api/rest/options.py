@@ -1,4 +1,4 @@
-"""What the REST server may be told, with the defaults of a node."""
+"""The REST server's options and their defaults."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from dwd.net.http.proxies import Sender, TrustedProxies
 
 @frozen
 class RestOptions:
-    """Times are seconds, sizes bytes."""
+    """Options of the REST listener. Times are in seconds, and sizes in bytes."""
 
     host: str = "127.0.0.1"
     port: int = 7490
-    """0 takes a free one."""
+    """0 selects a free port."""
     tls: ssl.SSLContext | None = None
     tls_proxy: bool = False
-    """Something in front of this listener does TLS: tokens are taken from anywhere without it."""
+    """A proxy terminates TLS, so tokens are accepted over plain HTTP from any address."""
     proxies: TrustedProxies | None = None
     """Policies see the client that these name in X-Forwarded-For."""
     tcp_proxies: TrustedProxies | None = None
@@ -37,19 +37,19 @@ class RestOptions:
         )
     )
     requests_max: int = 128
-    """Small requests that the node works on at a time, and as many large ones. Others wait for a place."""
+    """The most concurrent small requests, and separately large ones. Further requests queue."""
     place_seconds: float = 5.0
     rate: Rate = field(default_factory=lambda: Rate(per_second=500.0, burst=1_000))
-    """Of one caller."""
+    """The rate limit per caller."""
     operation_seconds: float = 30.0
-    """For an operation without the bytes that it moves."""
+    """The timeout of an operation, excluding its transfer time."""
     transfer_bytes_per_second_min: int = 128 * KIB
     filling_bytes_max: int = 64 * MIB
-    """Buffers being filled from clients."""
+    """The total size of the buffers that receive request bodies."""
     step_seconds: float = 0.25
-    """A client that takes longer for 256 KiB goes on without such a buffer."""
+    """A client that takes longer than this to send 256 KiB continues without a receive buffer."""
     idle_seconds: float = 60.0
-    """Silence of a client in the middle of a body, in or out, after which the request is given up."""
+    """How long a client may stall while sending or receiving a body before the request is aborted."""
 
     def transfer_seconds(self, size: int) -> float:
         """Returns how long the cluster may work on so many bytes. Waits for the client do not count."""

@@ -1,4 +1,4 @@
-"""Who sent a request, as each part of the node knows callers."""
+"""The identity of an authenticated caller, in the forms that the node's components need."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from dwd.objects.values import Caller
 
 @frozen
 class Principal:
-    """The bearer of a token that is in force."""
+    """The bearer of a valid token."""
 
     peer: Peer
-    """To the admin API."""
+    """The identity for the admin API."""
     caller: Caller
-    """To the object API."""
+    """The identity for the object API."""
     role: TokenRole
     scopes: tuple[TokenScope, ...]
 
@@ -26,5 +26,5 @@ class Principal:
 
     @property
     def who(self) -> str:
-        """To the middleware and the audit trail."""
+        """The caller's name in the middleware and the audit log."""
         return str(self.peer) if self.is_operator else f"user/{self.caller.user}"

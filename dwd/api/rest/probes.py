@@ -1,4 +1,4 @@
-"""/health/... and /metrics: for probes and scrapers, without a token. They say nothing of objects."""
+"""Serves /health/... and /metrics to probes and scrapers. They need no token and reveal nothing about objects."""
 
 from __future__ import annotations
 
@@ -35,13 +35,16 @@ _UPGRADED = "this region's clients are redirected during an upgrade; see `dwctl 
 
 def probes(health: Health) -> tuple[Endpoint, ...]:
     return (
-        Endpoint(operation=_probe("live", "Check whether this process is healthy"), handle=_report(health.live)),
         Endpoint(
-            operation=_probe("started", "Check whether this node has connected to its cluster"),
-            handle=_report(health.started),
+            operation=_declare_probe("live", "Check whether this process is healthy"), handle=_make_handler(health.live)
         ),
         Endpoint(
-            operation=_probe("ready", "Check whether this node is ready for requests"), handle=_report(health.ready)
+            operation=_declare_probe("started", "Check whether this node has connected to its cluster"),
+            handle=_make_handler(health.started),
+        ),
+        Endpoint(
+            operation=_declare_probe("ready", "Check whether this node is ready for requests"),
+            handle=_make_handler(health.ready),
         ),
         Endpoint(
             operation=Operation(
@@ -69,10 +72,12 @@ def region_probes(
     """
 
     async def takes_clients(_exchange: Exchange) -> Reply:
-        percent, known = await weight(), federation()
-        elsewhere = "" if known is None else known.why_closed() or why_cut_off(known) or _why_elsewhere(known)
+        percent, current = await weight(), federation()
+        elsewhere = (
+            "" if current is None else current.why_closed() or why_cut_off(current) or _explain_redirect(current)
+        )
         region = CheckResult(name="region", reason=elsewhere or ("" if percent else _UPGRADED))
-        return _reply(HealthReport(results=(*health.ready().results, region)))
+        return _build_reply(HealthReport(results=(*health.ready().results, region)))
 
     async def weigh(_exchange: Exchange) -> Reply:
         percent = await weight()
@@ -83,16 +88,18 @@ def region_probes(
         Content(schema=_WEIGHT, example={"percent": 25}),
     )
     weighing = replace(
-        _probe("weight", "Get the percentage of its normal traffic that this region should receive"),
+        _declare_probe("weight", "Get the percentage of its normal traffic that this region should receive"),
         answers={200: share},
     )
     return (
-        Endpoint(operation=_probe("region", "Check whether this region should receive clients"), handle=takes_clients),
+        Endpoint(
+            operation=_declare_probe("region", "Check whether this region should receive clients"), handle=takes_clients
+        ),
         Endpoint(operation=weighing, handle=weigh),
     )
 
 
-def _why_elsewhere(federation: Federation) -> str:
+def _explain_redirect(federation: Federation) -> str:
     own = federation.own
     if own.seeding:
         return f"region {own.name} is not seeded yet; run `dwctl region seed` to watch progress"
@@ -101,7 +108,7 @@ def _why_elsewhere(federation: Federation) -> str:
     return f"region {own.name} is a secondary; its clients go to region {successor.name}"
 
 
-def _probe(name: str, summary: str) -> Operation:
+def _declare_probe(name: str, summary: str) -> Operation:
     content = Content(schema=_REPORT, example={"status": "pass", "reasons": []})
     return Operation(
         name=f"health_{name}",
@@ -116,13 +123,13 @@ def _probe(name: str, summary: str) -> Operation:
     )
 
 
-def _report(look: Callable[[], HealthReport]) -> Handler:
+def _make_handler(check: Callable[[], HealthReport]) -> Handler:
     async def answer(_exchange: Exchange) -> Reply:
-        return _reply(look())
+        return _build_reply(check())
 
     return answer
 
 
-def _reply(found: HealthReport) -> Reply:
-    document = {"status": "pass" if found.passed else "fail", "reasons": list(found.reasons)}
-    return json_reply(document, status=200 if found.passed else 503)
+def _build_reply(report: HealthReport) -> Reply:
+    document = {"status": "pass" if report.passed else "fail", "reasons": list(report.reasons)}
+    return json_reply(document, status=200 if report.passed else 503)

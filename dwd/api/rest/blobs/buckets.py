@@ -89,22 +89,22 @@ DELETE = Operation(
 
 
 async def handle_list(exchange: Exchange) -> Reply:
-    """GET /api/v1/blobs: the buckets that the caller may use."""
+    """Lists the buckets that the caller may use."""
     query = BucketQuery.read(exchange.head.pairs)
-    found = [
+    visible = [
         info
         for info in await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
         if info.name > query.after and reaches(exchange.bearer.scopes, info.name)
     ]
-    page = found[: query.limit]
+    page = visible[: query.limit]
     document = BucketPage(
-        buckets=[bucket_of(info) for info in page], next=page[-1].name if len(found) > len(page) else None
+        buckets=[bucket_of(info) for info in page], next=page[-1].name if len(visible) > len(page) else None
     )
     return json_reply(document.model_dump())
 
 
 async def handle_create(exchange: Exchange) -> Reply:
-    """PUT /api/v1/blobs/{bucket}: make a bucket; again changes nothing."""
+    """Creates a bucket. Repeating the request changes nothing."""
     name = exchange.head.bucket
     exchange.require(Need.WRITE, name)
     exchange.require_user()
@@ -119,7 +119,7 @@ async def handle_create(exchange: Exchange) -> Reply:
 
 
 async def handle_delete(exchange: Exchange) -> Reply:
-    """DELETE /api/v1/blobs/{bucket}: delete a bucket that is empty."""
+    """Deletes an empty bucket."""
     exchange.require(Need.WRITE, exchange.head.bucket)
     await exchange.objects.delete_bucket(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return Reply(status=204)

@@ -1,4 +1,4 @@
-"""DELETE /api/v1/blobs/{bucket}/{key}; succeeds whether or not there was one."""
+"""DELETE /api/v1/blobs/{bucket}/{key} deletes a blob. It succeeds even if the blob does not exist."""
 
 from __future__ import annotations
 

@@ -76,12 +76,12 @@ HEAD = Operation(
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
     exchange.require(Need.READ, head.bucket, head.key)
-    wanted = Selection(
+    requested = Selection(
         wanted=parse_range(head.headers.get("range")),
         if_range=head.headers.get("if-range", ""),
         version=head.query.get("version", ""),
     )
-    selection = await apply_if_range(exchange, wanted)
+    selection = await apply_if_range(exchange, requested)
     reader = await open_object(exchange, selection, read_conditions(head.headers))
     if isinstance(reader, Reply):
         return reader
@@ -93,7 +93,7 @@ async def handle(exchange: Exchange) -> Reply:
 
 
 async def handle_head(exchange: Exchange) -> Reply:
-    """HEAD /api/v1/blobs/{bucket}/{key}: what there is to say of a blob, without its bytes."""
+    """Returns a blob's metadata as headers, without its content."""
     head = exchange.head
     exchange.require(Need.LOOK, head.bucket, head.key)
     info = await exchange.objects.head(

@@ -98,11 +98,11 @@ def blob_of(info: ObjectInfo) -> Blob:
 
 def blob_headers(info: ObjectInfo) -> dict[str, str]:
     """Returns the response headers for a GET or HEAD, except Content-Length."""
-    found = {
+    headers = {
         (f"X-Meta-{name.removeprefix(_S3_META)}" if name.startswith(_S3_META) else name): value
         for name, value in entity_headers(info).items()
     }
-    return {**found, **version_header(info.version)}
+    return {**headers, **version_header(info.version)}
 
 
 def version_header(version: str) -> dict[str, str]:
@@ -111,6 +111,6 @@ def version_header(version: str) -> dict[str, str]:
 
 def stored_headers(headers: Mapping[str, str]) -> ObjectHeaders:
     """Returns the request headers to store with the blob. Raises InvalidArgument."""
-    kept = {name: value for name, value in headers.items() if name in _KEPT}
-    kept |= {_S3_META + name.removeprefix(META): value for name, value in headers.items() if name.startswith(META)}
-    return read_object_headers(kept)
+    stored = {name: value for name, value in headers.items() if name in _KEPT}
+    stored |= {_S3_META + name.removeprefix(META): value for name, value in headers.items() if name.startswith(META)}
+    return read_object_headers(stored)

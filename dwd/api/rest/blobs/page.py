@@ -59,24 +59,24 @@ OPERATION = Operation(
 async def handle(exchange: Exchange) -> Reply:
     head, query = exchange.head, ListQuery.read(exchange.head.pairs)
     exchange.require(Need.LOOK, head.bucket, query.prefix)
-    wanted = ListRequest(
+    request = ListRequest(
         bucket=head.bucket,
         prefix=query.prefix,
         delimiter=query.delimiter,
-        after=_after(query.cursor),
+        after=_decode_cursor(query.cursor),
         limit=query.limit,
     )
-    page = await exchange.objects.list(exchange.caller, wanted, deadline=exchange.deadline())
-    found = BlobPage(
+    page = await exchange.objects.list(exchange.caller, request, deadline=exchange.deadline())
+    document = BlobPage(
         blobs=[blob_of(info) for info in page.objects],
         prefixes=list(page.prefixes),
         next=encode_token(page.next_after) if page.truncated else None,
     )
-    return json_reply(found.model_dump())
+    return json_reply(document.model_dump())
 
 
-def _after(cursor: str) -> str:
-    """Raises InvalidArgument rest.bad_cursor."""
+def _decode_cursor(cursor: str) -> str:
+    """Returns the key after which the listing continues. Raises InvalidArgument rest.bad_cursor."""
     if not cursor:
         return ""
     try:

@@ -1,4 +1,4 @@
-"""PUT /api/v1/blobs/{bucket}/{key}: store a blob, streamed as it comes."""
+"""PUT /api/v1/blobs/{bucket}/{key} streams the request body into a blob."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every operation on blobs and their buckets, with what carries it out."""
+"""Maps each operation on blobs and buckets to its handler."""
 
 from dwd.api.rest.blobs import batches, buckets, delete, get, page, put
 from dwd.api.rest.exchange import Endpoint

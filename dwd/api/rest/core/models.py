@@ -18,7 +18,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.validation.json_read import Json
 
 FAULTS_MAX = 8
-"""Told of one request."""
+"""The most validation errors reported for one request."""
 
 
 class Document(BaseModel):
@@ -28,15 +28,16 @@ class Document(BaseModel):
 
     @classmethod
     def __get_pydantic_json_schema__(cls, schema: CoreSchema, handler: GetJsonSchemaHandler) -> JsonSchemaValue:
-        """Describe each field by the string below it. Pydantic can do that too, but does it when the class is made, and
-        searches all modules for its source, which is slow.
+        """Adds each field's docstring to the schema.
+
+        Pydantic's own option does this at class creation and searches all modules for the source, which is slow.
         """
-        made = handler(schema)
-        properties = handler.resolve_ref_schema(made)["properties"]
+        json_schema = handler(schema)
+        properties = handler.resolve_ref_schema(json_schema)["properties"]
         for base in cls.__mro__[: cls.__mro__.index(Document)]:
-            for name, text in _field_docstrings(base):
+            for name, text in _read_field_docstrings(base):
                 properties[cls.model_fields[name].alias or name].setdefault("description", text)
-        return made
+        return json_schema
 
 
 class Problem(Document):
@@ -61,11 +62,13 @@ class Problem(Document):
     """Additional details, which depend on the code."""
 
 
-def _field_docstrings(model: type) -> Iterator[tuple[str, str]]:
-    """Asks the loader for the source, because the file may belong to another release by now."""
+def _read_field_docstrings(model: type) -> Iterator[tuple[str, str]]:
+    """Yields each field's name and docstring. It uses the loader, because an upgrade may have replaced the file."""
     loader: Any = sys.modules[model.__module__].__loader__
-    classes = (one for one in ast.walk(ast.parse(loader.get_source(model.__module__))) if isinstance(one, ast.ClassDef))
-    definition = next(one for one in classes if one.name == model.__name__)
+    classes = (
+        node for node in ast.walk(ast.parse(loader.get_source(model.__module__))) if isinstance(node, ast.ClassDef)
+    )
+    definition = next(node for node in classes if node.name == model.__name__)
     for before, after in pairwise(ast.iter_child_nodes(definition)):
         match before, after:
             case ast.AnnAssign(target=ast.Name(id=name)), ast.Expr(value=ast.Constant(value=str(text))):
@@ -81,22 +84,22 @@ class RequestBody(Document):
 
     @classmethod
     def parse(cls, found: Mapping[str, Json]) -> Self:
-        """Raises InvalidArgument rest.bad_body."""
+        """Validates a decoded JSON body. Raises InvalidArgument rest.bad_body."""
         try:
             return cls.model_validate(found, strict=True)
         except ValidationError as error:
-            raise _refused("rest.bad_body", "the body", error) from None
+            raise _convert_error("rest.bad_body", "the body", error) from None
 
 
-def _digits(value: object) -> object:
-    """Numbers are written in digits: a query that says `1_0` or ` 1` means something else."""
+def _require_digits(value: object) -> object:
+    """Rejects numbers that are not plain digits, such as `1_0` or ` 1`."""
     if isinstance(value, str) and not (value.isascii() and value.isdigit()):
         raise ValueError("must be a whole number written in digits")
     return value
 
 
-DIGITS = BeforeValidator(_digits)
-"""Goes with each number of a query, behind its bounds."""
+DIGITS = BeforeValidator(_require_digits)
+"""Add this to each numeric query field, after its bounds."""
 
 
 class Query(RequestBody):
@@ -104,15 +107,15 @@ class Query(RequestBody):
 
     @classmethod
     def read(cls, pairs: Iterable[tuple[str, str]]) -> Self:
-        """Raises InvalidArgument rest.bad_query."""
+        """Validates the query parameters. Raises InvalidArgument rest.bad_query."""
         try:
             return cls.model_validate_strings(dict(pairs))
         except ValidationError as error:
-            raise _refused("rest.bad_query", "the query", error) from None
+            raise _convert_error("rest.bad_query", "the query", error) from None
 
 
 def query_parameters(model: type[Query]) -> tuple[Parameter, ...]:
-    """The fields of a query as they are declared."""
+    """Describes a query model's fields as OpenAPI parameters."""
     schema = model.model_json_schema()
     required = schema.get("required", ())
     return tuple(
@@ -129,42 +132,42 @@ def query_parameters(model: type[Query]) -> tuple[Parameter, ...]:
 
 
 def json_content(model: type[BaseModel], example: Mapping[str, object] | None = None) -> Content:
-    """A body of this model. Its schema stands among those of `schemas_of`."""
+    """Describes a JSON body by reference. `schemas_of` provides the referenced schema."""
     return Content(schema={"$ref": REFERENCE + model.__name__}, example=example)
 
 
 def schemas_of(*models: type[BaseModel]) -> dict[str, Schema]:
-    """The models, and whatever they refer to, by name."""
-    found: dict[str, Schema] = {}
+    """Returns the schemas of the models and of all models that they reference, by name."""
+    schemas: dict[str, Schema] = {}
     for model in models:
         schema: dict[str, Any] = model.model_json_schema(ref_template=REFERENCE + "{model}", mode="serialization")
-        found |= {name: _untitled(inner) for name, inner in schema.pop("$defs", {}).items()}
-        found[model.__name__] = _untitled(schema)
-    return found
+        schemas |= {name: _strip_titles(inner) for name, inner in schema.pop("$defs", {}).items()}
+        schemas[model.__name__] = _strip_titles(schema)
+    return schemas
 
 
-def _untitled(schema: Any) -> Any:
-    """Without the titles that pydantic makes of names."""
+def _strip_titles(schema: Any) -> Any:
+    """Removes the titles that pydantic generates from names."""
     if isinstance(schema, list):
-        return [_untitled(part) for part in schema]
+        return [_strip_titles(part) for part in schema]
     if not isinstance(schema, dict):
         return schema
-    return {key: _untitled(part) for key, part in schema.items() if key != "title" or not isinstance(part, str)}
+    return {key: _strip_titles(part) for key, part in schema.items() if key != "title" or not isinstance(part, str)}
 
 
-def _refused(code: str, what: str, error: ValidationError) -> InvalidArgument:
-    """The first fault is in the fields too, as `dwd.base.validation` names them."""
+def _convert_error(code: str, what: str, error: ValidationError) -> InvalidArgument:
+    """Converts a pydantic error. Its first fault also fills the fields that `dwd.base.validation` uses."""
     faults = error.errors(include_url=False, include_input=False)[:FAULTS_MAX]
-    described = "; ".join(f"{_place(fault['loc'])}: {fault['msg']}" for fault in faults)
+    described = "; ".join(f"{_format_location(fault['loc'])}: {fault['msg']}" for fault in faults)
     first = faults[0]
     return InvalidArgument(
         code,
         f"{what} is not valid: {described}",
-        field=_place(first["loc"]),
+        field=_format_location(first["loc"]),
         rule=first["type"],
         allowed=first["msg"],
     )
 
 
-def _place(location: tuple[int | str, ...]) -> str:
+def _format_location(location: tuple[int | str, ...]) -> str:
     return ".".join(str(part)[:64] for part in location) or "body"

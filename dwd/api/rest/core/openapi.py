@@ -1,4 +1,4 @@
-"""The API's own description, made of what every operation says of itself. Source: OpenAPI 3.1.0."""
+"""Builds the OpenAPI document from the operations' declarations. Source: OpenAPI 3.1.0."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ _EXAMPLE = {
 
 
 def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, str]) -> dict[str, object]:
-    """The OpenAPI document; `tags` say what groups of operations are about."""
+    """Returns the OpenAPI document. `tags` maps each tag to its description."""
     paths: dict[str, dict[str, object]] = {}
     schemas: dict[str, Schema] = schemas_of(Problem)
     used = set[str]()
     for operation in operations:
-        paths.setdefault(operation.path.shown, {})[operation.method.lower()] = _operation(operation)
+        paths.setdefault(operation.path.shown, {})[operation.method.lower()] = _describe_operation(operation)
         schemas |= operation.schemas
         used.add(operation.tag)
     return {
@@ -51,7 +51,7 @@ def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, s
             "responses": {
                 "Problem": {
                     "description": "The request failed.",
-                    "headers": _headers({"X-Request-Id": "Identifies the request in the node's log."}),
+                    "headers": _describe_headers({"X-Request-Id": "Identifies the request in the node's log."}),
                     "content": {MEDIA_TYPE: {"schema": {"$ref": REFERENCE + "Problem"}, "example": _EXAMPLE}},
                 }
             },
@@ -59,57 +59,57 @@ def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, s
     }
 
 
-def _operation(operation: Operation) -> dict[str, object]:
-    described = operation.description
+def _describe_operation(operation: Operation) -> dict[str, object]:
+    description = operation.description
     if operation.roles:
-        described += ("\n\n" if described else "") + f"Roles: {', '.join(operation.roles)}."
-    found: dict[str, object] = {
+        description += ("\n\n" if description else "") + f"Roles: {', '.join(operation.roles)}."
+    spec: dict[str, object] = {
         "operationId": operation.name,
         "tags": [operation.tag],
         "summary": operation.summary,
-        "description": described,
+        "description": description,
         "security": [{"token": []}] if operation.roles else [],
         "responses": {
-            **{str(status): _answer(answer) for status, answer in operation.answers.items()},
+            **{str(status): _describe_response(answer) for status, answer in operation.answers.items()},
             "4XX": {"$ref": "#/components/responses/Problem"},
             "5XX": {"$ref": "#/components/responses/Problem"},
         },
     }
     if operation.parameters:
-        found["parameters"] = [_parameter(one) for one in operation.parameters]
+        spec["parameters"] = [_describe_parameter(parameter) for parameter in operation.parameters]
     if operation.body is not None:
-        found["requestBody"] = {"required": operation.body.required, "content": _content(operation.body)}
-    return found
+        spec["requestBody"] = {"required": operation.body.required, "content": _describe_content(operation.body)}
+    return spec
 
 
-def _parameter(parameter: Parameter) -> dict[str, object]:
-    found: dict[str, object] = {
+def _describe_parameter(parameter: Parameter) -> dict[str, object]:
+    spec: dict[str, object] = {
         "name": parameter.name,
         "in": parameter.place.value,
         "required": parameter.required,
         "description": parameter.description,
         "schema": parameter.schema,
     }
-    return found if parameter.example is None else {**found, "example": parameter.example}
+    return spec if parameter.example is None else {**spec, "example": parameter.example}
 
 
-def _answer(answer: Answer) -> dict[str, object]:
-    found: dict[str, object] = {"description": answer.description}
+def _describe_response(answer: Answer) -> dict[str, object]:
+    spec: dict[str, object] = {"description": answer.description}
     if answer.headers:
-        found["headers"] = _headers(answer.headers)
+        spec["headers"] = _describe_headers(answer.headers)
     if answer.content is not None:
-        found["content"] = _content(answer.content, *answer.alternatives)
-    return found
+        spec["content"] = _describe_content(answer.content, *answer.alternatives)
+    return spec
 
 
-def _content(*forms: Content) -> dict[str, object]:
+def _describe_content(*forms: Content) -> dict[str, object]:
     return {
-        one.media_type: {"schema": one.schema}
-        if one.example is None
-        else {"schema": one.schema, "example": one.example}
-        for one in forms
+        form.media_type: {"schema": form.schema}
+        if form.example is None
+        else {"schema": form.schema, "example": form.example}
+        for form in forms
     }
 
 
-def _headers(headers: Mapping[str, str]) -> dict[str, object]:
+def _describe_headers(headers: Mapping[str, str]) -> dict[str, object]:
     return {name: {"description": text, "schema": TEXT} for name, text in headers.items()}

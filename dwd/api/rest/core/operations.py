@@ -45,30 +45,32 @@ class Parameter:
 
 @frozen
 class Content:
-    """A body, either way."""
+    """A request or response body."""
 
     media_type: str = JSON
     schema: Schema
     example: object = None
     required: bool = True
-    """Of a request: an empty body would not do."""
+    """Whether a request must have a body."""
 
 
 @frozen(kw_only=False)
 class Answer:
-    """`headers`: what each tells."""
+    """One response of an operation. `headers` maps header names to their descriptions."""
 
     description: str
     content: Content | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
     alternatives: tuple[Content, ...] = ()
-    """What comes instead of `content` for another Accept."""
+    """Other content types that the Accept header can select."""
 
 
 @frozen
 class Operation:
-    """`name` is unique; `answers` are those that are no problem, by status; `roles` may ask for it, empty: anybody.
-    `without_control`: also where this node's copy of control is too old to go by.
+    """One REST operation, with a unique `name`.
+
+    `answers` lists the responses other than problem documents, by status. Empty `roles` means that no token is needed.
+    `without_control` allows the call while the local replica of the control group is stale.
     """
 
     name: str
@@ -86,15 +88,19 @@ class Operation:
 
     def check_query(self, pairs: Iterable[tuple[str, str]]) -> None:
         """Raises InvalidArgument rest.bad_query for a parameter that would be ignored, or is given twice."""
-        known = {one.name: one.schema.get("type") == "array" for one in self.parameters if one.place is Location.QUERY}
+        repeatable = {
+            parameter.name: parameter.schema.get("type") == "array"
+            for parameter in self.parameters
+            if parameter.place is Location.QUERY
+        }
         visited = set[str]()
         for name, _ in pairs:
-            if name not in known:
-                offered = ", ".join(sorted(known)) or "none"
+            if name not in repeatable:
+                offered = ", ".join(sorted(repeatable)) or "none"
                 raise InvalidArgument(
                     "rest.bad_query", f"unknown query parameter {name[:64]!r}", hint=f"valid parameters: {offered}"
                 )
-            if name in visited and not known[name]:
+            if name in visited and not repeatable[name]:
                 raise InvalidArgument(
                     "rest.bad_query", f"query parameter {name} is specified twice", hint="specify it only once"
                 )

@@ -1,7 +1,7 @@
-"""The one table from errors to HTTP statuses of the REST API, and the problem document that callers get.
+"""Maps errors to the REST API's HTTP statuses and problem documents.
 
-Look-up is by the error's own code first, then by its class. Every problem says what to do next. Errors from below the
-object API keep their text for operators: an application learns what to do, not which node failed.
+The error's code is looked up first, then its class. Every problem says what to do next. Only operators see the text of
+internal errors: an application learns what to do, not which node failed.
 
 Source: RFC 9457 (members, `about:blank`), RFC 9110 section 15 (statuses).
 """
@@ -24,7 +24,7 @@ ASK = "report the request id to the cluster's operators"
 
 @frozen(kw_only=False)
 class _Kind:
-    """`public`: what an application is told instead of the error's own words."""
+    """How a class of errors is reported. If set, `public` replaces the error's message for applications."""
 
     status: int
     next: str
@@ -68,8 +68,8 @@ _PUBLIC_CODES = frozenset(
     {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
 )
 """Applications choose their consistency level, so they are told which regions answered."""
-_OF_SQL = "sql."
-"""These errors tell only of the caller's own query."""
+_SQL_PREFIX = "sql."
+"""SQL errors concern only the caller's own query, so they are never hidden."""
 _BY_CODE = {
     "geo.level_not_offered": 501,
     "objects.idempotency_key_reused": 422,
@@ -126,7 +126,7 @@ _SHARED = {
     "s3.request_timeout": ("rest.request_timeout", "timed out reading the body"),
     "validation.json": ("rest.bad_body", ""),
 }
-"""What the parts that both doors share say in words of theirs, in those of this one. Empty: their text will do."""
+"""The REST code and message for errors from code shared with S3. An empty message keeps the original."""
 
 
 def problem_headers(problem: Mapping[str, Any]) -> dict[str, str]:
@@ -152,8 +152,8 @@ def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatabl
     if code in _SHARED:
         code, words = _SHARED[code]
         message = words or message
-    kind = next((found for cause, found in _BY_KIND if isinstance(error, cause)), _FAILED)
-    hidden = bool(kind.public) and not for_operator and code not in _PUBLIC_CODES and not code.startswith(_OF_SQL)
+    kind = next((candidate for cause, candidate in _BY_KIND if isinstance(error, cause)), _FAILED)
+    hidden = bool(kind.public) and not for_operator and code not in _PUBLIC_CODES and not code.startswith(_SQL_PREFIX)
     status = _BY_CODE.get(code, kind.status)
     return {
         "type": "about:blank",
@@ -169,5 +169,5 @@ def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatabl
 
 
 def encode(document: Mapping[str, object]) -> bytes:
-    """A JSON document as it is sent."""
+    """Encodes a document as compact UTF-8 JSON."""
     return json.dumps(document, ensure_ascii=False, separators=(",", ":")).encode("utf-8", "replace")

@@ -1,4 +1,4 @@
-"""Which operation a request asks for.
+"""Routes a request to its operation by method and path.
 
 A path is a template as google.api.http writes them, of literals, `{name}` for one segment and `{name=**}` for all that
 is left; a verb may follow after a colon:
@@ -9,7 +9,7 @@ Templates are matched against the path as it was sent, and each variable is deco
 `..` and encoded slashes.
 
 Source: the comments of google/api/http.proto ("Path template syntax").
-Hazard: a colon ends a `{name}`: what may hold one is sent as %3A.
+Hazard: a colon ends a `{name}`, so a colon inside a value must be sent as %3A.
 """
 
 from __future__ import annotations
@@ -34,28 +34,28 @@ class Template:
     def __init__(self, text: str) -> None:
         self.text = text
         self.variables = tuple(match[1] for match in _VARIABLE.finditer(text))
-        """By name, in the order they stand."""
+        """The variable names, in path order."""
 
     @cached_property
     def _pattern(self) -> re.Pattern[str]:
-        """Compiling all of them took a third of a daemon's start, and most are never used."""
-        text, pattern, at = self.text, "", 0
+        """Compiles the pattern on first use. Compiling all of them eagerly took a third of the startup time."""
+        text, pattern, position = self.text, "", 0
         for match in _VARIABLE.finditer(text):
-            pattern += re.escape(text[at : match.start()]) + (
+            pattern += re.escape(text[position : match.start()]) + (
                 f"(?P<{match[1]}>.+)" if match[2] else f"(?P<{match[1]}>[^/:]+)"
             )
-            at = match.end()
-        return re.compile(pattern + re.escape(text[at:]), re.DOTALL)
+            position = match.end()
+        return re.compile(pattern + re.escape(text[position:]), re.DOTALL)
 
     @property
     def shown(self) -> str:
-        """As OpenAPI writes it."""
+        """The template in OpenAPI syntax."""
         return _VARIABLE.sub(r"{\1}", self.text)
 
     def match(self, path: str) -> dict[str, str] | None:
-        """The variables of a path as it was sent, decoded. Raises InvalidArgument for what is not UTF-8."""
-        found = self._pattern.fullmatch(path)
-        return None if found is None else {name: decode(value) for name, value in found.groupdict().items()}
+        """Matches a raw path, and returns its decoded variables or None. Raises InvalidArgument for bad UTF-8."""
+        matched = self._pattern.fullmatch(path)
+        return None if matched is None else {name: decode(value) for name, value in matched.groupdict().items()}
 
 
 @frozen
@@ -75,22 +75,23 @@ class Router(Generic[T]):
             if (route.method, route.template.shown) in known:
                 raise InvariantViolation(f"two routes for {route.method} {route.template.shown}")
             known.add((route.method, route.template.shown))
-            self._routes.setdefault(_start(route.template.text), []).append(route)
+            self._routes.setdefault(_extract_route_key(route.template.text), []).append(route)
 
     def find(self, method: str, path: str) -> tuple[T, dict[str, str]]:
-        """The target and the variables of its path; what answers GET answers HEAD too. Raises NotFound
-        rest.no_such_path, InvalidArgument rest.method_not_allowed (field allow).
+        """Returns the route's target and the path variables. A GET route also serves HEAD.
+
+        Raises NotFound rest.no_such_path, or InvalidArgument rest.method_not_allowed with the field `allow`.
         """
-        here: dict[str, tuple[T, dict[str, str]]] = {}
-        for route in self._routes.get(_start(path), ()):
+        by_method: dict[str, tuple[T, dict[str, str]]] = {}
+        for route in self._routes.get(_extract_route_key(path), ()):
             variables = route.template.match(path)
             if variables is not None:
-                here.setdefault(route.method, (route.target, variables))
-        found = here.get(method) or (here.get("GET") if method == "HEAD" else None)
-        if found is not None:
-            return found
-        if here:
-            allowed = ", ".join(sorted(here.keys() | ({"HEAD"} if "GET" in here else set())))
+                by_method.setdefault(route.method, (route.target, variables))
+        selected = by_method.get(method) or (by_method.get("GET") if method == "HEAD" else None)
+        if selected is not None:
+            return selected
+        if by_method:
+            allowed = ", ".join(sorted(by_method.keys() | ({"HEAD"} if "GET" in by_method else set())))
             raise InvalidArgument(
                 "rest.method_not_allowed",
                 f"method {method[:16]} is not allowed for this path",
@@ -100,6 +101,6 @@ class Router(Generic[T]):
         raise NotFound("rest.no_such_path", "path not found", hint="see /api/v1/openapi.json for all paths")
 
 
-def _start(path: str) -> str:
-    """The third segment, without its verb: the literal that tells the parts of the API apart."""
+def _extract_route_key(path: str) -> str:
+    """Returns the third path segment without its verb. Routes are indexed by it."""
     return path.split("/", 4)[3].partition(":")[0] if path.count("/") >= 3 else path
