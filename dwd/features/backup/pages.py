@@ -1,4 +1,4 @@
-"""Backups and drills: what is protected how well, and what recovering from it has cost when it was tried."""
+"""The console pages for backup policies, repositories and drill results."""
 
 from __future__ import annotations
 
@@ -19,23 +19,23 @@ RUNS_LISTED = 20
 MARGIN_SECONDS_MIN = 600
 
 
-async def _policies(view: View) -> Values:
+async def _load_policies(view: View) -> Values:
     policies, repositories = await asyncio.gather(
         view.look("Backups/ListBackupPolicies"), view.look("Repositories/ListRepositories")
     )
     return {
-        "rows": sorted(policies.policies, key=lambda one: (not one.alarms, one.name))[:ROWS],
-        "repositories": sorted(repositories.repositories, key=lambda one: (not one.alarms, one.name))[:ROWS],
+        "rows": sorted(policies.policies, key=lambda row: (not row.alarms, row.name))[:ROWS],
+        "repositories": sorted(repositories.repositories, key=lambda row: (not row.alarms, row.name))[:ROWS],
     }
 
 
-async def _drills(view: View) -> Values:
-    found = await view.look("Drills/ListDrills")
-    tried = (view.look("Drills/ListDrills", scenario=one.name) for one in found.scenarios if one.runs)
-    runs = {one.name: one.runs for reply in await asyncio.gather(*tried) for one in reply.scenarios}
-    newest = sorted(((name, run) for name in runs for run in runs[name]), key=lambda one: -one[1].began_unix_ms)
+async def _load_drills(view: View) -> Values:
+    listing = await view.look("Drills/ListDrills")
+    tried = (view.look("Drills/ListDrills", scenario=scenario.name) for scenario in listing.scenarios if scenario.runs)
+    runs = {scenario.name: scenario.runs for reply in await asyncio.gather(*tried) for scenario in reply.scenarios}
+    newest = sorted(((name, run) for name in runs for run in runs[name]), key=lambda pair: -pair[1].began_unix_ms)
     return {
-        "found": found,
+        "found": listing,
         "rto": drill_graph(runs, "rto_seconds"),
         "rpo": drill_graph(runs, "rpo_seconds"),
         "runs": newest[:RUNS_LISTED],
@@ -44,7 +44,9 @@ async def _drills(view: View) -> Values:
 
 def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
     """Draws one figure of every run, with a line for each scenario."""
-    seen = {name: {run.began_unix_ms // 1_000: optional(run, figure) for run in its} for name, its in runs.items()}
+    seen = {
+        name: {run.began_unix_ms // 1_000: optional(run, figure) for run in history} for name, history in runs.items()
+    }
     times = sorted({second for values in seen.values() for second in values})
     if times:  # a margin keeps the first and the last run off the edges, and gives a lone one a scale
         margin = max(MARGIN_SECONDS_MIN, (times[-1] - times[0]) // 20)
@@ -53,21 +55,21 @@ def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
     return Graph(unix_ms=[second * 1_000 for second in times], lines=lines, unit="s", dots=True)
 
 
-async def _stored(view: View) -> Values:
-    found = await view.look("Repositories/ListBackups", name=view.arguments["repo"])
-    return {"found": found, "shown": paginate(view, found.backups[::-1])}
+async def _load_backups(view: View) -> Values:
+    listing = await view.look("Repositories/ListBackups", name=view.arguments["repo"])
+    return {"found": listing, "shown": paginate(view, listing.backups[::-1])}
 
 
 async def _report(view: View) -> Values:
-    found = await view.look("Drills/GetDrillReport", drill=view.arguments["drill"])
-    return {"report": json.loads(found.content)}
+    report = await view.look("Drills/GetDrillReport", drill=view.arguments["drill"])
+    return {"report": json.loads(report.content)}
 
 
-async def _report_file(transfer: Transfer) -> Reply:
-    given = transfer.view.arguments
-    form = given["format"] or "json"
-    found = await transfer.view.call("Drills/GetDrillReport", drill=given["drill"], format=form)
-    return Reply(headers=attachment(f"drill-{found.job}.{form}"), body=found.content)
+async def _download_report(transfer: Transfer) -> Reply:
+    arguments = transfer.view.arguments
+    form = arguments["format"] or "json"
+    report = await transfer.view.call("Drills/GetDrillReport", drill=arguments["drill"], format=form)
+    return Reply(headers=attachment(f"drill-{report.job}.{form}"), body=report.content)
 
 
 PAGES = (
@@ -78,9 +80,9 @@ PAGES = (
         section=Section.OPERATE,
         query=("span",),
         parts=(
-            Part(name="policies", load=_policies, seconds=30),
+            Part(name="policies", load=_load_policies, seconds=30),
             trend("dwd.backup.rpo", by="policy", combine="max", unit="s"),
-            Part(name="drills", load=_drills, seconds=30),
+            Part(name="drills", load=_load_drills, seconds=30),
         ),
         files=("pages.css",),
     ),
@@ -89,7 +91,7 @@ PAGES = (
         title="Repository {repo}",
         template="repository.html",
         query=("skip",),
-        parts=(Part(name="stored", load=_stored, seconds=None),),
+        parts=(Part(name="stored", load=_load_backups, seconds=None),),
         files=("pages.css",),
     ),
     Page(
@@ -99,7 +101,7 @@ PAGES = (
         load=_report,
         transfers=(
             TransferRoute(
-                method="GET", path="/ui/backups/drills/{drill}/report", query=("format",), handle=_report_file
+                method="GET", path="/ui/backups/drills/{drill}/report", query=("format",), handle=_download_report
             ),
         ),
         files=("pages.css",),

@@ -3,12 +3,12 @@
 It keeps no cursor. Each attempt looks at the repository anew, and removes no backup that the plan did not name.
 
 Invariants:
-* a backup or a window is withdrawn by writing one file, before anything that it needs is deleted;
-* a file is deleted only after no writer can ever name it again. Packs are condemned for that, and files that are named
-  by their content get other names. Control then confirms that the gate was closed all the while. So a deletion is
+* a backup or a window is retired by writing one file, before anything that it needs is deleted;
+* a file is deleted only after no writer can ever name it again. So packs are marked, and content-addressed files
+  get new names. The control group then confirms that the exclusive lock was held throughout. So a deletion is
   harmless however late it comes, even from a runner that lost its lease;
-* on a full target, the reserve makes room for withdrawing. Control records all this in place of the files that still
-  find none. Then the prune deletes, manifests and segments first, and writes them after.
+* on a full target, deleting the reserve file makes room for these markers. The control group records any that
+  still do not fit. The prune then deletes files, manifests and segments first, and writes the markers afterward.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ _BACKUPS = re.compile(r"(b[0-9]{1,10}(,|$)){0,500}")
 
 
 class PruneKind:
-    """Takes the arguments `repo`, and `forget` = "b3,b4" for backups that go whatever the retention says."""
+    """The prune job. It takes `repo`, and `forget` (such as "b3,b4") to remove backups regardless of retention."""
 
     name = PRUNE_KIND
 
@@ -72,14 +72,14 @@ class PruneKind:
         dr, name = self._dr, arguments["repo"]
         repository = await open_named(dr, name, writable=True)
         chain = await read_chain(repository, stubs=False, newest=max(await written(dr, name), default=0))
-        pruning, lines = await choose(dr, name, repository, chain, _forgotten(arguments))
+        pruning, lines = await choose(dr, name, repository, chain, _parse_forget(arguments))
         return JobPlan(
             steps=("prune",),
             lines=tuple(lines),
             warnings=("the prune continues despite damage and may delete the last intact copy of some data",)
             if force
             else (),
-            estimates=await self._unread(name, chain) if pruning.remove else (),
+            estimates=await self._warn_if_unverified(name, chain) if pruning.remove else (),
             details=to_json(replace(pruning, despite_damage=force)),
             unit="bytes",
         )
@@ -98,10 +98,10 @@ class PruneKind:
             await scan.take_stock()
             await scan.note_condemned()
             claims = await repo_lock.claims(dr, name)
-            pending = {one for one in claims.pending if scan.would_need(one.path)}
-            unfinished = (*claims.waiting.values(), *(one.files for one in pending))
+            pending = {segment for segment in claims.pending if scan.would_need(segment.path)}
+            unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
-            _require_sound(scan, pruning)
+            _require_intact(scan, pruning)
             await _require_held_readable(repository)
             await self._withdraw(job, repository, scan, pruning)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
@@ -116,26 +116,26 @@ class PruneKind:
                 f"repository {name} was used by another operation in the meantime",
                 hint="try again",
             )
-        said = await _sweep(job, repository, scan)
+        summary = await _sweep(job, repository, scan)
         await sweep_markers(repository)
         await repository.keep_reserve()
-        _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=said)
-        await self._record(job, started, Outcome.SUCCESSFUL, said)
+        _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=summary)
+        await self._record(job, started, Outcome.SUCCESSFUL, summary)
         await catch_up_locks(dr, name, repository)
-        job.conclude(said)
+        job.conclude(summary)
 
     async def verify(self, job: RunningJob) -> None:
-        """Checks that all that is left is whole, and drops the records of what is gone."""
+        """Checks that the remaining backups are intact, and drops the records of removed ones."""
         dr, name = self._dr, job.arguments["repo"]
         await repo_lock.enter(dr, name, job)
         repository = await open_named(dr, name)
         scan = RepoScan(repository, job.report)
         chain = await scan.take(await written(dr, name), await repo_lock.archive_stamps(dr, name))
-        _require_sound(scan, from_json(PrunePlan, job.plan.details))
+        _require_intact(scan, from_json(PrunePlan, job.plan.details))
         async for run in runs(dr, name).each():
             if run.value.backup < chain.newest and await repository.target.exists(numbered("stubs", run.value.backup)):
                 await runs(dr, name).remove(run.name, fence=job.fence)
-        oldest = {one.policy: one.cut for one in reversed(chain.manifests)}
+        oldest = {manifest.policy: manifest.cut for manifest in reversed(chain.manifests)}
         async for gap in gaps(dr, name).each():
             if gap.value.since < oldest.get(gap.value.policy, 0):
                 await gaps(dr, name).remove(gap.name, fence=job.fence)
@@ -143,11 +143,11 @@ class PruneKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves what it has withdrawn to the next prune. Its claim ends with it."""
 
-    async def _unread(self, name: str, chain: Chain) -> tuple[str, ...]:
-        """Says so if damage inside the packs that stay would not be known."""
-        kept = await verify_results(self._dr, name).find(Depth.CONTENT)
-        read_unix_ms = kept.value.started_unix_ms if kept and kept.value.outcome is Outcome.SUCCESSFUL else 0
-        if all(stamp_ms(one.cut) <= read_unix_ms for one in chain.manifests):
+    async def _warn_if_unverified(self, name: str, chain: Chain) -> tuple[str, ...]:
+        """Returns a warning if the content of some backup has not been verified."""
+        record = await verify_results(self._dr, name).find(Depth.CONTENT)
+        read_unix_ms = record.value.started_unix_ms if record and record.value.outcome is Outcome.SUCCESSFUL else 0
+        if all(stamp_ms(manifest.cut) <= read_unix_ms for manifest in chain.manifests):
             return ()
         return (f"some retained data has not been verified yet; run `dwctl backup verify {name} --depth content`",)
 
@@ -159,15 +159,15 @@ class PruneKind:
         await verify_results(self._dr, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
 
     async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
-        """Marks what stays. A legal hold or a longer retention that came after the plan counts."""
+        """Marks the files to keep, honoring legal holds and longer retention set since the plan."""
         dr, name = self._dr, job.arguments["repo"]
         chain = await scan.chain(await written(dr, name))
-        now, _ = await choose(dr, name, repository, chain, _forgotten(job.arguments))
-        pruning, claims = now.within(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(dr, name)
+        current, _ = await choose(dr, name, repository, chain, _parse_forget(job.arguments))
+        pruning, claims = current.within(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(dr, name)
         if owed := claims.owed:
             remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
             pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
-        staying = [one for one in chain.manifests if one.number not in pruning.remove]
+        staying = [manifest for manifest in chain.manifests if manifest.number not in pruning.remove]
         await scan.mark(staying, await repo_lock.archive_stamps(dr, name), pruning.end)
         return pruning
 
@@ -180,7 +180,7 @@ class PruneKind:
             await job.wait(WAIT_SECONDS)
 
     async def _withdraw(self, job: RunningJob, repository: Repository, scan: RepoScan, pruning: PrunePlan) -> None:
-        """Deletes first if not even the reserve makes room for the files that withdraw."""
+        """Writes the removal markers. If the target is too full even without its reserve, deletes files first."""
         dr, name = self._dr, job.arguments["repo"]
         await repository.check_owner(dr.cluster)
         what = Withdrawal(remove=pruning.remove, end=pruning.end)
@@ -213,7 +213,10 @@ class PruneKind:
     async def _write(
         self, job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal, *, deleted: bool = False
     ) -> None:
-        """Withdraws, condemns and renames. `deleted` says that most of the spare files are gone, and need no mark."""
+        """Writes the removal markers, marks unused packs, and starts a new generation of file names.
+
+        `deleted` means that most unused files are already gone and need no mark.
+        """
 
         async def condemn(pack: str) -> None:
             if not deleted or await repository.target.exists(pack):
@@ -237,7 +240,7 @@ async def _try_to_withdraw(job: RunningJob, repository: Repository, what: Withdr
 
 
 async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal) -> None:
-    """Deletes the manifests and segments that go, so that nothing is listed any more whose files go next."""
+    """Deletes retired manifests and segments first, so that no listed backup is left without its files."""
     for number in what.remove:
         await job.report(flush=True)
         if not await repository.target.exists(numbered("stubs", number)):
@@ -250,7 +253,7 @@ async def _withdraw_by_deleting(job: RunningJob, repository: Repository, scan: R
                 ) from error
     if not await _try_to_withdraw(job, repository, what):
         async for files in batches(scan.spare()):
-            await _delete(job, repository, [one.path for one in files if isinstance(archived_at(one.path), Segment)])
+            await _delete(job, repository, [file.path for file in files if isinstance(archived_at(file.path), Segment)])
         await _try_to_withdraw(job, repository, what)
 
 
@@ -263,7 +266,7 @@ async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str])
 
 
 async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str:
-    """Deletes the spare files, and returns what people are told. Files that are not the repository's stay."""
+    """Deletes unused files and returns a summary. Files that do not belong to the repository are left alone."""
     target, deleted, freed, locked = repository.target, 0, 0, 0
     await job.report(total=(await scan.total(needed=False))[1])
 
@@ -279,7 +282,7 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
             else:
                 deleted, freed = deleted + 1, freed + file.size
 
-    async def lift(mark: str) -> None:
+    async def delete_mark(mark: str) -> None:
         if not await target.exists(mark.removeprefix(CONDEMNED)):
             with suppress(PermissionDenied):
                 await target.delete(mark)
@@ -287,7 +290,7 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
     async for files in batches(scan.spare()):
         await in_rounds(files, delete, lambda: job.report(done=freed))
     async for marks in batches(target.files(CONDEMNED)):
-        await in_rounds([mark.path for mark in marks], lift, job.report)
+        await in_rounds([mark.path for mark in marks], delete_mark, job.report)
     left = f"; the target refused to delete {locked} more, which a later prune will retry" if locked else ""
     return f"deleted {counted(deleted, 'file')} ({format_bytes(freed)}){left}"
 
@@ -300,7 +303,7 @@ async def _require_held_readable(repository: Repository) -> None:
             await reader.tree(await reader.manifest(f"b{number_in(hold.path)}"))
 
 
-def _require_sound(scan: RepoScan, pruning: PrunePlan) -> None:
+def _require_intact(scan: RepoScan, pruning: PrunePlan) -> None:
     going = {numbered("manifests", number) for number in pruning.remove}
     findings = [line for path, line in scan.findings.items() if scan.blind or path not in going]
     if findings and (scan.blind or not pruning.despite_damage):
@@ -316,5 +319,5 @@ def _is_swept(path: str) -> bool:
     return bool(_SWEPT.fullmatch(path) or archived_at(path))
 
 
-def _forgotten(arguments: Mapping[str, str]) -> set[int]:
-    return {int(one[1:]) for one in arguments.get("forget", "").split(",") if one}
+def _parse_forget(arguments: Mapping[str, str]) -> set[int]:
+    return {int(backup[1:]) for backup in arguments.get("forget", "").split(",") if backup}

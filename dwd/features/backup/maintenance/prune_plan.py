@@ -19,7 +19,7 @@ from dwd.features.backup.repository.core.values import Manifest, numbered
 from dwd.features.backup.repository.repository import Repository
 
 NUMBERS_MAX = 1_000
-"""One prune removes so many backups at most, the oldest first."""
+"""The most backups that one prune removes, oldest first."""
 LINES_MAX = 60
 LEGAL_HOLD, OBJECT_LOCK = "legal hold", "object lock"
 
@@ -33,7 +33,7 @@ class PrunePlan:
     despite_damage: bool = False
 
     def within(self, agreed: PrunePlan) -> PrunePlan:
-        """Returns what both allow."""
+        """Restricts this plan to what the confirmed plan also allows."""
         remove, end = set(self.remove) & set(agreed.remove), set(self.end) & {*agreed.end, *agreed.remove}
         return replace(agreed, remove=tuple(sorted(remove)), end=tuple(sorted(end)))
 
@@ -41,54 +41,54 @@ class PrunePlan:
 async def choose(
     dr: DrContext, name: str, repository: Repository, chain: Chain, forget: Collection[int]
 ) -> tuple[PrunePlan, list[str]]:
-    """Returns what goes now, and the lines of its plan. The backups of a policy that the cluster lacks all stay.
+    """Returns the prune plan and its description. All backups of an unknown policy are kept.
 
-    `forget` names backups that go whatever the retention says. Raises NotFound, SafetyRefused for those.
+    `forget` lists backups to remove regardless of retention; it may raise NotFound or SafetyRefused.
     """
     now = dr.clock.unix_ms()
-    rules = {kept.name: kept.value.retention async for kept in policies(dr).each() if kept.value.repo == name}
-    pinned = {one.number: OBJECT_LOCK for one in chain.manifests if one.locked_until_unix_ms > now}
+    rules = {record.name: record.value.retention async for record in policies(dr).each() if record.value.repo == name}
+    pinned = {backup.number: OBJECT_LOCK for backup in chain.manifests if backup.locked_until_unix_ms > now}
     pinned |= dict.fromkeys(
-        await numbers_in(repository, "locks/") & {one.number for one in chain.manifests}, OBJECT_LOCK
+        await numbers_in(repository, "locks/") & {backup.number for backup in chain.manifests}, OBJECT_LOCK
     )
-    pinned |= {one.number: LEGAL_HOLD for one in chain.manifests if await legal_hold(repository, one)}
+    pinned |= {backup.number: LEGAL_HOLD for backup in chain.manifests if await legal_hold(repository, backup)}
     await _check_forgettable(repository, chain, forget, pinned)
     reasons: dict[int, tuple[str, ...]] = {}
     bases: set[int] = set()
-    left = [one for one in chain.manifests if one.number not in forget]
-    for policy in {one.policy for one in left}:
+    left = [backup for backup in chain.manifests if backup.number not in forget]
+    for policy in {backup.policy for backup in left}:
         rule = rules.get(policy, Retention())
         if not rule.keeps_all:
             rule = replace(rule, point_in_time_days=max(rule.point_in_time_days, repository.config.lock_days))
-        own = [one for one in left if one.policy == policy]
-        if own[-1].unsaved and (complete := [one.number for one in own if not one.unsaved]):
+        own = [backup for backup in left if backup.policy == policy]
+        if own[-1].unsaved and (complete := [backup.number for backup in own if not backup.unsaved]):
             pinned.setdefault(complete[-1], "last complete")
-        cuts = {one.number: stamp_ms(one.cut) for one in own}
+        cuts = {backup.number: stamp_ms(backup.cut) for backup in own}
         until = min(now, max(cuts.values()))  # a clock that is ahead must expire nothing
-        kept = plan_retention(cuts, rule, until, pinned, {one.number for one in own if one.automatic})
-        reasons |= kept.reasons
-        bases |= kept.bases
-    remove = [*sorted(forget), *(one.number for one in left if one.number not in reasons)][:NUMBERS_MAX]
-    staying = [one for one in left if one.number in reasons]
-    end = [one.number for one in staying if one.number not in bases and not await is_ended(repository, one)]
+        retained = plan_retention(cuts, rule, until, pinned, {backup.number for backup in own if backup.automatic})
+        reasons |= retained.reasons
+        bases |= retained.bases
+    remove = [*sorted(forget), *(backup.number for backup in left if backup.number not in reasons)][:NUMBERS_MAX]
+    staying = [backup for backup in left if backup.number in reasons]
+    end = [backup.number for backup in staying if backup.number not in bases and not await is_ended(repository, backup)]
     pruning = PrunePlan(remove=tuple(remove), end=tuple(end[:NUMBERS_MAX]))
-    told = {one.number: _told(one) for one in chain.manifests}
+    labels = {backup.number: _describe_backup(backup) for backup in chain.manifests}
     keeps = [
-        f"keep   {_told(one)}: {', '.join(reasons[one.number])}"
-        + "; later points in time are dropped" * (one.number in end)
-        for one in staying
+        f"keep   {_describe_backup(backup)}: {', '.join(reasons[backup.number])}"
+        + "; later points in time are dropped" * (backup.number in end)
+        for backup in staying
     ]
     return pruning, [
         f"Remove {counted(len(remove), 'backup')} and all unreferenced files from repository {name}.",
-        *_shortened([f"remove {told.get(number, f'b{number}')}" for number in remove]),
-        *_shortened(keeps),
+        *_truncate_lines([f"remove {labels.get(number, f'b{number}')}" for number in remove]),
+        *_truncate_lines(keeps),
     ]
 
 
 async def _check_forgettable(
     repository: Repository, chain: Chain, forget: Collection[int], pinned: Collection[int]
 ) -> None:
-    newest = {one.policy: one.number for one in chain.manifests}.values()
+    newest = {manifest.policy: manifest.number for manifest in chain.manifests}.values()
     for number in forget:
         if not 0 < number <= chain.newest:
             raise NotFound("repository.no_such_backup", f"backup b{number} not found", hint="see `dwctl backup list`")
@@ -102,10 +102,10 @@ async def _check_forgettable(
             )
 
 
-def _told(manifest: Manifest) -> str:
+def _describe_backup(manifest: Manifest) -> str:
     return f"{manifest.id} of {manifest.policy}, {format_instant(stamp_ms(manifest.cut))}"
 
 
-def _shortened(lines: Sequence[str]) -> list[str]:
+def _truncate_lines(lines: Sequence[str]) -> list[str]:
     more = len(lines) - LINES_MAX
     return [*lines[:LINES_MAX], f"       and {more} newer backups"] if more > 0 else list(lines)

@@ -60,7 +60,7 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
     Raises InvalidArgument, AlreadyExists, Busy, and what opening or creating a repository raises.
     """
     check_name(spec.name, "repository")
-    known = {kept.name: kept async for kept in repos(dr).each()}
+    known = {record.name: record async for record in repos(dr).each()}
     old = known.pop(spec.name, None)
     taken = AlreadyExists("backup.repo_exists", f"repository {spec.name} already exists", hint="choose another name")
     if old is not None and not (spec.identity and spec.take_over):
@@ -69,16 +69,16 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
         raise Busy(
             "backup.repos", f"a cluster can have at most {REPOS_MAX} repositories", hint="remove a repository first"
         )
-    repository = await _reached(dr, spec, probe)
+    repository = await _open_or_create(dr, spec, probe)
     if old is not None and (old.value.location, repos(dr).secret(old)) != (spec.location, repository.key.secret):
         raise taken
     read_only = spec.identity is not None and not spec.take_over
-    for other in known.values():  # a prune under one name would not wait for a run under the other
-        copy = Path(other.value.location) != Path(spec.location) and (read_only or other.value.read_only)
-        if repos(dr).secret(other) == repository.key.secret and not copy:
+    for existing in known.values():  # a prune under one name would not wait for a run under the other
+        copy = Path(existing.value.location) != Path(spec.location) and (read_only or existing.value.read_only)
+        if repos(dr).secret(existing) == repository.key.secret and not copy:
             raise AlreadyExists(
                 "backup.repo_exists",
-                f"this repository is already registered as {other.name}",
+                f"this repository is already registered as {existing.name}",
                 hint="use that name, or remove it first",
             )
     if spec.take_over:
@@ -95,19 +95,21 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
 
 
 async def record_archive_ends(dr: DrContext, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
-    """Records and returns how far the archives go behind each writer's last backups. Raises Busy during a prune.
+    """Records and returns where the archive ends after each writer's last backups. Raises Busy during a prune.
 
-    An end marker that lies further counts instead, since this cluster's own markers are about to replace it.
+    A later end marker is recorded instead, because this cluster's markers are about to replace it.
     """
     ends, marked = [], await marked_ends(repository)
-    async with repo_lock.repo_lease(dr, name, f"take-over@{dr.node}") as visit:
-        for last in {(one.cluster, one.policy): one for one in await Reader(repository).manifests()}.values():
+    async with repo_lock.repo_lease(dr, name, f"take-over@{dr.node}") as lease:
+        for last in {
+            (manifest.cluster, manifest.policy): manifest for manifest in await Reader(repository).manifests()
+        }.values():
             end, _ = await reach(repository, last)
             if end > last.cut:
-                visit.shipped[hold_folder(last.policy, last.hold)] = end
+                lease.shipped[hold_folder(last.policy, last.hold)] = end
                 ends.append((last, end))
             if (marker := marked.get(last.policy)) and marker.hold == last.hold and marker.stamp > end:
-                visit.shipped[hold_folder(last.policy, last.hold)] = marker.stamp
+                lease.shipped[hold_folder(last.policy, last.hold)] = marker.stamp
     return ends
 
 
@@ -115,7 +117,7 @@ async def remove_repo(dr: DrContext, name: str) -> None:
     """Forgets a repository and its history, and leaves its files. Raises NotFound, Conflict."""
     await require_repo(dr, name)
     claims = await repo_lock.claims(dr, name)
-    users = [f"policy {kept.name}" async for kept in policies(dr).each() if kept.value.repo == name]
+    users = [f"policy {record.name}" async for record in policies(dr).each() if record.value.repo == name]
     users += [f"job {job_name(job)}" for job in (*claims.jobs, claims.closed_by) if job]
     if users:
         raise Conflict(
@@ -132,23 +134,23 @@ async def remove_repo(dr: DrContext, name: str) -> None:
         target_locks(dr, name),
         repo_lock.evicted_ends(dr, name),
     ):
-        async for kept in records.each():
-            await records.remove(kept.name)
+        async for record in records.each():
+            await records.remove(record.name)
     await repo_lock.repo_locks(dr).remove(name)
     await repos(dr).remove(name)
 
 
 async def check_remote_unused(dr: DrContext, remote: str) -> None:
     """Raises Conflict meta.remote_in_use if a repository lies on the remote."""
-    async for kept in repos(dr).each():
-        if kept.value.location.startswith(f"{remote}:"):
-            hint = f"run `dwctl backup repo remove {kept.name}` first"
-            raise Conflict("meta.remote_in_use", f"repository {kept.name} is stored on remote {remote}", hint=hint)
+    async for record in repos(dr).each():
+        if record.value.location.startswith(f"{remote}:"):
+            hint = f"run `dwctl backup repo remove {record.name}` first"
+            raise Conflict("meta.remote_in_use", f"repository {record.name} is stored on remote {remote}", hint=hint)
 
 
 async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
     """Raises InvalidArgument if a directory overlaps one of this node's own, or does not hold the file here."""
-    place, *own = await asyncio.to_thread(lambda: [one.resolve() for one in (Path(location), *dr.own_directories)])
+    place, *own = await asyncio.to_thread(lambda: [path.resolve() for path in (Path(location), *dr.own_directories)])
     for directory in own:
         if place.is_relative_to(directory) or directory.is_relative_to(place):
             message = f"{location} overlaps the node's own directory {directory}"
@@ -160,7 +162,7 @@ async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
         raise InvalidArgument("backup.not_shared", f"{location} is not the same directory on all nodes", hint=hint)
 
 
-async def _reached(dr: DrContext, spec: RepoSpec, probe: Probe | None) -> Repository:
+async def _open_or_create(dr: DrContext, spec: RepoSpec, probe: Probe | None) -> Repository:
     if bool(spec.identity) == bool(spec.recipients):
         raise InvalidArgument(
             "backup.arguments", "specify either recipients for a new repository or an identity for an existing one"
@@ -168,11 +170,11 @@ async def _reached(dr: DrContext, spec: RepoSpec, probe: Probe | None) -> Reposi
     for recipient in (*spec.recipients, *spec.escrows):
         wrap(recipient, b"")
     target = await target_at(dr, spec.location)
-    found = await open_repository(target, spec.identity, scratch=dr.scratch) if spec.identity else None
+    existing = await open_repository(target, spec.identity, scratch=dr.scratch) if spec.identity else None
     if isinstance(target, DirectoryTarget):
         await check_directory(dr, spec.location)
-        if probe and found and not spec.take_over:
-            await probe(spec.location, found.config.path)
+        if probe and existing and not spec.take_over:
+            await probe(spec.location, existing.config.path)
         elif probe:
             await probe(spec.location, "")  # nothing may be written into another node's directories either
             await target.put(token := f"partial/{secrets.token_hex(16)}", [b"probe"])
@@ -180,7 +182,7 @@ async def _reached(dr: DrContext, spec: RepoSpec, probe: Probe | None) -> Reposi
                 await probe(spec.location, token)
             finally:
                 await target.delete(token)
-    return found or await create_repository(
+    return existing or await create_repository(
         target,
         cluster=dr.cluster,
         recipients=spec.recipients,

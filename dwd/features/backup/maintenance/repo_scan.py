@@ -59,11 +59,11 @@ async def unwatched() -> None:
 
 def incomplete(chain: Chain) -> list[str]:
     """Returns a finding for each policy whose newest backup lacks bytes that the cluster could not read."""
-    newest = {one.policy: one for one in chain.manifests}.values()
+    newest = {manifest.policy: manifest for manifest in chain.manifests}.values()
     return [
-        f"{one.id} is missing the data of {counted(one.unsaved, 'unreadable version', commas=True)}"
-        for one in newest
-        if one.unsaved
+        f"{manifest.id} is missing the data of {counted(manifest.unsaved, 'unreadable version', commas=True)}"
+        for manifest in newest
+        if manifest.unsaved
     ]
 
 
@@ -81,9 +81,9 @@ async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
 
 async def in_rounds(items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
     """Acts on a few items at a time, and ticks between the rounds."""
-    for at in range(0, len(items), SEGMENTS_AT_ONCE):
+    for start in range(0, len(items), SEGMENTS_AT_ONCE):
         await tick()
-        await for_each_concurrent(items[at : at + SEGMENTS_AT_ONCE], act, at_once=SEGMENTS_AT_ONCE)
+        await for_each_concurrent(items[start : start + SEGMENTS_AT_ONCE], act, at_once=SEGMENTS_AT_ONCE)
 
 
 class RepoScan:
@@ -95,7 +95,7 @@ class RepoScan:
     def __init__(self, repository: Repository, tick: Tick = unwatched) -> None:
         self.findings: dict[str, str] = {}
         self.blind = False
-        """The target hides files, or has some of a newer format. Nobody can know then what is needed."""
+        """Whether the needed files cannot be determined, because the target hides files or has a newer format."""
         self._repository, self._tick = repository, tick
         self._named: dict[tuple[str, int], int] = {}
         self._walked: set[int] = set()
@@ -118,7 +118,7 @@ class RepoScan:
         for manifest in chain.manifests:
             if manifest.number in written:
                 await self._tick()
-                with self._noting():
+                with self._recording_damage():
                     if (await read_link(self._repository, manifest.path))[1] != written[manifest.number]:
                         raise damaged(manifest.path, "is not the manifest that this cluster wrote")
         return chain
@@ -126,14 +126,14 @@ class RepoScan:
     async def mark(
         self, manifests: Sequence[Manifest], shipped: Mapping[str, int], ending: Collection[int] = ()
     ) -> None:
-        """Notes what backups need, and their archives unless those are `ending`. A second call reads what is new.
+        """Marks the files that backups need, and their archives unless `ending`. A second call reads only new files.
 
         `shipped` has the stamps that the cluster recorded for the folders of some archives.
         Manifests and end markers have the others.
         """
         archives: dict[str, list[Manifest]] = {}
         promised, marked = dict(shipped), await marked_ends(self._repository)
-        for manifest in sorted(manifests, key=lambda one: one.cut):
+        for manifest in sorted(manifests, key=lambda backup: backup.cut):
             for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
                 folder = hold_folder(manifest.policy, end.hold)
                 promised[folder] = max(promised.get(folder, 0), end.stamp)
@@ -144,7 +144,7 @@ class RepoScan:
         for folder, bases in archives.items():
             while len(bases) > 1 and bases[0].number in self._walked:
                 del bases[0]
-            for base, until in zip(bases, [*(one.cut for one in bases[1:]), FOR_EVER], strict=True):
+            for base, until in zip(bases, [*(backup.cut for backup in bases[1:]), FOR_EVER], strict=True):
                 await self._walk(base, until, min(until, promised.get(folder, 0)))
             await self._mark_rest(bases)
 
@@ -165,7 +165,7 @@ class RepoScan:
                 with suppress(Corrupt):
                     paths += packs_needed(await self._repository.load(path))
             statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
-            await self._run(statement, ((one, "an unfinished backup") for one in paths))
+            await self._run(statement, ((needed, "an unfinished backup") for needed in paths))
 
     async def list_archive(self) -> None:
         """Does the slowest part of `take_stock` in advance. Files archived later never count as unused."""
@@ -177,14 +177,14 @@ class RepoScan:
         target = self._repository.target
         for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
             await self._list(folder)
-        async for one in self._each("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
-            error = unlisted(one.path) if await target.exists(one.path) else missing(one.path)
-            self._note(error, one.finding(error))
+        async for file in self._select_files("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
+            error = unlisted(file.path) if await target.exists(file.path) else missing(file.path)
+            self._note(error, file.finding(error))
 
     async def note_condemned(self) -> None:
         """Records the needed files that a content verification found damaged, unless they have been rewritten."""
-        async for one in self.condemned():
-            await self.check(one)
+        async for file in self.condemned():
+            await self.check(file)
 
     async def check(self, file: ScannedFile) -> None:
         """Reads a file, and notes it if it is damaged."""
@@ -196,15 +196,15 @@ class RepoScan:
 
     def needed(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
-        return self._each("first NOT NULL AND size NOT NULL", after)
+        return self._select_files("first NOT NULL AND size NOT NULL", after)
 
     def condemned(self) -> AsyncIterator[ScannedFile]:
-        """Yields the needed files that writers avoid."""
-        return self._each(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
+        """Yields the needed files that are marked as damaged or due for deletion."""
+        return self._select_files(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
 
     def spare(self) -> AsyncIterator[ScannedFile]:
         """Yields in order the files that nothing needs."""
-        return self._each("first IS NULL")
+        return self._select_files("first IS NULL")
 
     async def total(self, *, needed: bool) -> tuple[int, int]:
         """Returns the number and the bytes of the needed files, or of the others."""
@@ -215,14 +215,14 @@ class RepoScan:
         statement = "INSERT INTO files VALUES (?1, ?2, ?2, ?3) ON CONFLICT DO UPDATE SET size = ?3"
         async for files in batches(self._repository.target.files(folder)):
             rows = []
-            for file in (one for one in files if one.path != RESERVE and not one.path.startswith(REACHED)):
+            for file in (entry for entry in files if entry.path != RESERVE and not entry.path.startswith(REACHED)):
                 user = "the repository" if file.path.startswith(_ALWAYS_NEEDED) and number_in(file.path) else None
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
             await self._run(statement, rows)
 
     async def _is_ended(self, manifest: Manifest) -> bool:
         """Trusts only an authenticated file, because anyone who can write to the target can create that name."""
-        with self._noting():
+        with self._recording_damage():
             if await is_ended(self._repository, manifest):
                 _ = await self._repository.load(numbered("ended", manifest.number))
                 return True
@@ -245,11 +245,11 @@ class RepoScan:
         """Marks the control entries, and the segments that overlap others or follow a gap."""
         oldest = bases[0]
         archive, seen = (oldest.policy, oldest.hold), oldest.cut
-        starts = {shard_folder(*archive, one.shard): one.position for base in bases[::-1] for one in base.positions}
+        starts = {shard_folder(*archive, head.shard): head.position for base in bases[::-1] for head in base.positions}
         control = control_folder(*archive)
         for folder, start in (*starts.items(), (control, oldest.cut)):  # control is last, because segments name it
             async for listed in batches(archived(self._repository, folder, after=f"{folder}{start:016x}")):
-                entries = [one for one in listed if follows(one, oldest)]
+                entries = [file for file in listed if follows(file, oldest)]
                 await self._mark(entries, f"the archive of {oldest.policy}")
                 for entry in entries:
                     if isinstance(entry, ControlEntry):
@@ -260,29 +260,33 @@ class RepoScan:
             self._note(missing(f"{control}{named:016x}-*"))
 
     async def _mark(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
-        repository, asked = self._repository, [(one.path,) for one in needers]
-        known = {path for (path,) in await self._run("SELECT path FROM files WHERE path = ? AND first NOT NULL", asked)}
+        repository, parameters = self._repository, [(source.path,) for source in needers]
+        known = {
+            path for (path,) in await self._run("SELECT path FROM files WHERE path = ? AND first NOT NULL", parameters)
+        }
         paths: set[str] = set()
 
         async def read(what: Manifest | Segment | ControlEntry) -> None:
             try:
-                paths.update(await (self._files_of(what) if isinstance(what, Segment) else files_of(repository, what)))
+                paths.update(
+                    await (self._list_segment_files(what) if isinstance(what, Segment) else files_of(repository, what))
+                )
             except (Corrupt, VersionRefused) as error:
                 self._note(error, f"{error.message} (needed by {user})")
                 paths.update([what.path, what.tree, what.control] if isinstance(what, Manifest) else [what.path])
 
-        await in_rounds([one for one in needers if one.path not in known], read, self._tick)
+        await in_rounds([source for source in needers if source.path not in known], read, self._tick)
         update = "first = coalesce(first, ?2), last = ?2"
         statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"
         await self._run(statement, ((path, user) for path in paths))
 
-    async def _files_of(self, segment: Segment) -> list[str]:
+    async def _list_segment_files(self, segment: Segment) -> list[str]:
         """Returns the files that a segment needs, and remembers the entry of control that it names."""
         plain, archive = await self._repository.load(segment.path), (segment.policy, segment.hold)
         self._named[archive] = max(self._named.get(archive, 0), control_before(plain))
         return [*packs_needed(plain), segment.path]
 
-    async def _each(self, condition: LiteralString, after: str = "") -> AsyncIterator[ScannedFile]:
+    async def _select_files(self, condition: LiteralString, after: str = "") -> AsyncIterator[ScannedFile]:
         statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"
         while rows := await self._run(statement, [(after, BATCH)]):
             after = rows[-1][0]
@@ -296,7 +300,7 @@ class RepoScan:
         return await self._database.run(lambda db: db.executemany(statement, values).fetchall())
 
     @contextmanager
-    def _noting(self) -> Iterator[None]:
+    def _recording_damage(self) -> Iterator[None]:
         try:
             yield
         except (Corrupt, VersionRefused) as error:

@@ -79,12 +79,12 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
 
 async def maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
     """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
-    last = {kept.name: kept.value async for kept in verify_results(dr, repo.name).each()}
+    last = {record.name: record.value async for record in verify_results(dr, repo.name).each()}
     found = []
     for work in WORKS:
-        kept, verdict, overdue = await schedules(dr).find(schedule_name(repo.name, work)), last.get(work), False
-        if kept is not None:
-            timetable, added = kept.value.timetable, repo.value.added_unix_ms
+        record, verdict, overdue = await schedules(dr).find(schedule_name(repo.name, work)), last.get(work), False
+        if record is not None:
+            timetable, added = record.value.timetable, repo.value.added_unix_ms
             due = timetable.next_after(timetable.next_after(verdict.ended_unix_ms if verdict else added))
             if work == Depth.CONTENT:
                 due = min(due, (verdict.started_unix_ms if verdict else added) + CONTENT_MS_MAX)
@@ -93,8 +93,8 @@ async def maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[Maintenanc
             since = verdict.ended_unix_ms if verdict else repo.value.added_unix_ms
             overdue = dr.clock.unix_ms() > since + UNPRUNED_MS_MAX
         if overdue and work == PRUNE:
-            rules = [one.value.retention async for one in policies(dr).each() if one.value.repo == repo.name]
+            rules = [policy.value.retention async for policy in policies(dr).each() if policy.value.repo == repo.name]
             overdue = not all(rule.keeps_all for rule in rules)
-        schedule = kept.value if kept else None
+        schedule = record.value if record else None
         found.append(MaintenanceStatus(repo=repo.name, work=work, schedule=schedule, verdict=verdict, overdue=overdue))
     return found

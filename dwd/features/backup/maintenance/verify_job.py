@@ -32,7 +32,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 _log = structlog.get_logger("dwd.dr")
 
 NAMED_MAX = 30
-"""A verdict names so many findings. The log has the others."""
+"""The most findings that a result lists. The log has all of them."""
 LINE_CHARACTERS_MAX = 300
 TIMEOUTS = {"catalogue": "12h", "content": "30d"}
 
@@ -50,7 +50,7 @@ class Cursor:
 
 
 class BackupVerifyKind:
-    """Takes the arguments `repo`, `depth` and `timeout`. The job fails unless its verdict is SUCCESSFUL."""
+    """The verification job, which takes `repo`, `depth` and `timeout`. It fails unless the result is SUCCESSFUL."""
 
     name = "backup.verify"
 
@@ -76,20 +76,22 @@ class BackupVerifyKind:
         if verdict.outcome is not Outcome.TIMED_OUT:
             with suppress(DwError):  # the repository may be read-only, and the verdict stands in any case
                 await catch_up_locks(self._dr, repo, await open_named(self._dr, repo, writable=True))
-        said = "; ".join((f"{verdict.outcome}: {verdict.summary}", *verdict.findings[:3]))
+        message = "; ".join((f"{verdict.outcome}: {verdict.summary}", *verdict.findings[:3]))
         if verdict.outcome is not Outcome.SUCCESSFUL:
-            raise DwError(f"backup.verify_{verdict.outcome.lower()}", said, hint=f"see `dwctl backup repo show {repo}`")
+            raise DwError(
+                f"backup.verify_{verdict.outcome.lower()}", message, hint=f"see `dwctl backup repo show {repo}`"
+            )
 
     async def verify(self, job: RunningJob) -> None:
-        kept = await verify_results(self._dr, job.arguments["repo"]).find(_depth(job.arguments))
-        job.conclude(Outcome.SUCCESSFUL + (f": {kept.value.summary}" if kept and kept.value.job == job.id else ""))
+        last = await verify_results(self._dr, job.arguments["repo"]).find(_depth(job.arguments))
+        job.conclude(Outcome.SUCCESSFUL + (f": {last.value.summary}" if last and last.value.job == job.id else ""))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves the last verdict as it is."""
 
 
 class _Verification:
-    """One attempt, from the job's cursor on."""
+    """One verification attempt, which resumes from the job's cursor."""
 
     def __init__(self, dr: DrContext, job: RunningJob) -> None:
         self._dr, self._job, self._repo = dr, job, job.arguments["repo"]
@@ -98,7 +100,7 @@ class _Verification:
         self._listed: list[str] = []
 
     async def verdict(self) -> VerifyResult:
-        """Raises the errors that may pass, until the time is over."""
+        """Runs the verification and returns its result. Retryable errors are raised until the timeout expires."""
         await self._advance(self._cursor)
         outcome = Outcome.SUCCESSFUL
         try:
@@ -137,20 +139,20 @@ class _Verification:
         if deep:
             await self._job.report(total=size)
             await self._read(repository, scan)
-        said = (
+        summary = (
             f"{counted(len(chain.manifests), 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
             + ", all read" * deep
         )
         if scan.findings and not await repository.target.exists(RESERVE):
             gone = [number_in(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING]
             forget = "".join(f" --forget b{number}" for number in gone[:NAMED_MAX])
-            said += f"; if a prune was interrupted, run `dwctl backup prune {self._repo}{forget}` to finish it"
-        return said + (f"; unreferenced files: {spare} ({format_bytes(spare_size)})" if spare else "")
+            summary += f"; if a prune was interrupted, run `dwctl backup prune {self._repo}{forget}` to finish it"
+        return summary + (f"; unreferenced files: {spare} ({format_bytes(spare_size)})" if spare else "")
 
     async def _read(self, repository: Repository, scan: RepoScan) -> None:
         repo = (await require_repo(self._dr, self._repo)).value
         owned = not repo.read_only and repository.config.owner == self._dr.cluster
-        condemned = {one.path async for one in scan.condemned()}
+        condemned = {file.path async for file in scan.condemned()}
         async for file in scan.needed(self._cursor.after):
             await self._tick()
             cursor = self._cursor

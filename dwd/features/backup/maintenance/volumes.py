@@ -56,7 +56,7 @@ class Inventory:
 
     @property
     def label(self) -> str:
-        size = format_bytes(sum(one.size for one in self.files))
+        size = format_bytes(sum(item.size for item in self.files))
         return f"export {self.export}, volume {self.volume} of {self.volumes}: {len(self.files)} files ({size})"
 
 
@@ -75,9 +75,9 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
         fingerprint=repository.fingerprint,
         made=made,
         backups=len(chain.manifests),
-        volumes=sum([1 async for _ in _shares(scan, volume_bytes)]),
+        volumes=sum([1 async for _ in _split_into_volumes(scan, volume_bytes)]),
     )
-    async for paths in _shares(scan, volume_bytes):
+    async for paths in _split_into_volumes(scan, volume_bytes):
         volume, items = DirectoryTarget(to / f"volume-{inventory.volume + 1:04}"), []
         for path in (config, *paths):
             stored = await repository.target.get(path)
@@ -108,9 +108,9 @@ async def import_volume(volume: Repository, to: Target | None) -> tuple[Inventor
         await require_empty(to)
         await to.put(f"{receipts}begun", [inventory.made.encode()])
     config, *items = inventory.files
-    configuration = await _checked(volume, config)
+    configuration = await _read_verified(volume, config)
     for item in items:
-        stored = await _checked(volume, item)
+        stored = await _read_verified(volume, item)
         if to is not None:
             await _copy(to, item.path, stored)
     if to is None:
@@ -130,7 +130,7 @@ async def require_empty(target: Target) -> None:
             raise AlreadyExists("backup.not_empty", "the destination is not empty", hint="choose an empty destination")
 
 
-async def _shares(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]:
+async def _split_into_volumes(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]:
     paths: list[str] = []
     used = VOLUME_OVERHEAD_BYTES
     async for file in scan.needed():
@@ -148,7 +148,7 @@ async def _shares(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]
     yield paths
 
 
-async def _checked(volume: Repository, item: Item) -> bytes:
+async def _read_verified(volume: Repository, item: Item) -> bytes:
     stored = await volume.target.get(item.path)
     if hashlib.sha256(stored).hexdigest() != item.sha256:
         raise damaged(item.path, "does not match the inventory")

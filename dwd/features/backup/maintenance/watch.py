@@ -43,8 +43,8 @@ class VerifyWatch:
     def __init__(self, dr: DrContext) -> None:
         self._dr = dr
         self._seen: list[MaintenanceStatus] = []
-        _FAILED.watch(lambda: [(float(one.failed), _labels(one)) for one in self._seen])
-        _OVERDUE.watch(lambda: [(float(one.overdue), _labels(one)) for one in self._seen])
+        _FAILED.watch(lambda: [(float(status.failed), _labels(status)) for status in self._seen])
+        _OVERDUE.watch(lambda: [(float(status.overdue), _labels(status)) for status in self._seen])
         _AGE.watch(self._ages)
 
     async def work(self) -> Progress:
@@ -52,14 +52,16 @@ class VerifyWatch:
         if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(REPO_KIND):
             async for repo in repos(dr).each():
                 seen += await maintenance_status(dr, repo)
-        for alarm in {one.alarm for one in seen} - {"", *(one.alarm for one in self._seen)}:
+        for alarm in {status.alarm for status in seen} - {"", *(status.alarm for status in self._seen)}:
             _log.warning("repository needs attention", alarm=alarm)
         self._seen = seen
         return Progress.IDLE
 
     def _ages(self) -> metrics.Reading:
         now = self._dr.clock.unix_ms()
-        return [((now - one.verdict.ended_unix_ms) / 1000, _labels(one)) for one in self._seen if one.verdict]
+        return [
+            ((now - status.verdict.ended_unix_ms) / 1000, _labels(status)) for status in self._seen if status.verdict
+        ]
 
 
 def _labels(status: MaintenanceStatus) -> dict[str, str]:

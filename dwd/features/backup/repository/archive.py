@@ -40,9 +40,9 @@ class SegmentWalk:
         self._position = start.position
 
     async def segments(self, until: Stamp = FOR_EVER) -> AsyncIterator[Segment]:
-        """Yields the segments that bring new changes, and the one whose watermark vouches for `covered`."""
+        """Yields the segments with new changes, and the one whose watermark establishes `covered`."""
         furthest = None
-        async for path in self._listed():
+        async for path in self._list_paths():
             segment = archived_at(path)
             if self.covered >= until:
                 break
@@ -60,8 +60,11 @@ class SegmentWalk:
         if furthest is not None:
             yield furthest
 
-    async def _listed(self) -> AsyncIterator[str]:
-        """Lists once more from a hole on: of two files that arrive during a listing, it may show only the later."""
+    async def _list_paths(self) -> AsyncIterator[str]:
+        """Lists segment paths, and lists again from any hole.
+
+        If two files arrive during a listing, it may show only the later one.
+        """
         last = ""
         async for file in self._target.files(self._folder, after=f"{self._folder}{self._position:016x}"):
             yield (last := file.path)
@@ -79,7 +82,7 @@ def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, .
 
 
 async def is_ended(repository: Repository, manifest: Manifest) -> bool:
-    """Returns whether a prune has given up the times behind this backup."""
+    """Returns whether a prune has dropped the changes archived after this backup."""
     return await repository.target.exists(numbered("ended", manifest.number))
 
 
@@ -107,14 +110,14 @@ async def loaded(repository: Repository, segments: AsyncIterator[Segment]) -> As
     async def load(path: str) -> None:
         contents[path] = await repository.load(path)
 
-    while paths := [one.path for _ in range(SEGMENTS_AT_ONCE) if (one := await anext(segments, None))]:
+    while paths := [segment.path for _ in range(SEGMENTS_AT_ONCE) if (segment := await anext(segments, None))]:
         await for_each_concurrent(paths, load, at_once=len(paths))
         for path in paths:
             yield contents.pop(path)
 
 
 async def control_paths(repository: Repository, manifest: Manifest, stamp: Stamp, named: Stamp) -> list[str]:
-    """Returns the file of control at a stamp, and the next one if there is one. Raises Corrupt if it is missing.
+    """Returns the path of the control state at a stamp, and the next one if any. Raises Corrupt if missing.
 
     `named` is the newest entry up to the stamp that a segment names.
     """

@@ -54,7 +54,7 @@ class BlobWriter:
         self._lock = asyncio.Lock()
 
     def prefer(self, packs: Collection[str]) -> None:
-        """Takes these from now on where several packs hold a blob."""
+        """Prefers these packs from now on when several hold a blob."""
         self._preferred = frozenset(packs)
 
     def avoid(self, packs: Collection[str]) -> None:
@@ -62,7 +62,7 @@ class BlobWriter:
         self._avoided = frozenset(packs)
 
     async def lacking(self, blobs: Collection[bytes]) -> set[bytes]:
-        """Returns those blobs that have to be put."""
+        """Returns the blobs that are neither stored nor buffered."""
         if self._stale and blobs:
             async with self._lock:
                 if self._stale:
@@ -70,7 +70,7 @@ class BlobWriter:
                     self._stale = False
         held = (self._open, *self._closed)
         wanted = {blob for blob in blobs if not any(blob in pack.boxes for pack in held)}
-        return wanted - (await self._packs(wanted)).keys()
+        return wanted - (await self._locate_blobs(wanted)).keys()
 
     async def put(self, blob: bytes, data: bytes) -> None:
         """Adds a blob. It is durable after the next `flush`."""
@@ -94,21 +94,21 @@ class BlobWriter:
         return tuple(await self.bytes_by_pack(blobs))
 
     async def bytes_by_pack(self, blobs: set[bytes]) -> dict[str, int]:
-        """Returns those packs in order, each with the bytes that the blobs take in it. Raises as `packs_of` does."""
-        found = await self._packs(blobs)
-        if len(found) < len(blobs):
+        """Returns how many bytes the blobs occupy in each pack, sorted by pack. Raises as `packs_of` does."""
+        located = await self._locate_blobs(blobs)
+        if len(located) < len(blobs):
             await self._repository.index.refresh()
-            found = await self._packs(blobs)
-        if lacking := blobs - found.keys():
+            located = await self._locate_blobs(blobs)
+        if lacking := blobs - located.keys():
             message = f"no pack contains blob {min(lacking).hex()}"
             raise Conflict("repository.blob_lacking", message, hint="verify the repository, then take a full backup")
         held: Counter[str] = Counter()
-        for place in found.values():
+        for place in located.values():
             held[place.pack] += place.length
         return dict(sorted(held.items()))
 
-    async def _packs(self, blobs: set[bytes]) -> dict[bytes, BlobPlace]:
-        found: dict[bytes, BlobPlace] = {}
+    async def _locate_blobs(self, blobs: set[bytes]) -> dict[bytes, BlobPlace]:
+        located: dict[bytes, BlobPlace] = {}
         places = await self._repository.index.find(blobs)
         present = {place.pack: self._present.get(place.pack) for place in places}
 
@@ -119,13 +119,13 @@ class BlobWriter:
         unknown = [pack for pack, is_present in present.items() if is_present is None]
         await RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX).run(unknown, check)
         for place in places:
-            better = place.blob not in found or place.pack in self._preferred
+            better = place.blob not in located or place.pack in self._preferred
             if better and present[place.pack] and place.pack not in self._avoided:
-                found[place.blob] = place
-        return found
+                located[place.blob] = place
+        return located
 
     async def is_usable(self, pack: str) -> bool:
-        """Asks for the mark first, because a prune deletes that after the pack."""
+        """Returns whether a pack exists and is unmarked. The mark is checked first, as a prune deletes it last."""
         target = self._repository.target
         return not await target.exists(CONDEMNED + pack) and await target.exists(pack)
 

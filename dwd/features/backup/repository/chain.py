@@ -1,7 +1,7 @@
 """The manifests of a repository. They are numbered without holes, and each holds the digest of the one before it.
 
 Invariant: every number up to the newest has a manifest or a stub. Where both exist, the stub counts.
-Hazard: the loss of the newest manifests leaves a whole chain. Only a record kept elsewhere shows it.
+Hazard: the loss of the newest manifests leaves a valid chain. Only a record kept elsewhere shows it.
 
 End markers say how far each policy's archive was written, so that a lost end shows without the cluster.
 
@@ -29,7 +29,7 @@ from dwd.features.backup.repository.repository import Repository
 
 TRIES_MAX = 32
 HOLE_NUMBERS_MAX = 1000
-"""Of a longer run of missing manifests, only so many are named."""
+"""The most manifests reported from one run of missing numbers."""
 LINK_BYTES_MAX = 1 << 20
 REACHED = "reached/"
 _MARKER = re.compile(REACHED + r"([^/]+)/([0-9a-f]{16})-([0-9a-f]{16})")
@@ -37,7 +37,7 @@ _MARKER = re.compile(REACHED + r"([^/]+)/([0-9a-f]{16})-([0-9a-f]{16})")
 
 @frozen
 class Chain:
-    """The sound manifests, oldest first, and what is wrong with the others. `newest` is the highest number in use."""
+    """The intact manifests, oldest first, and errors for the others. `newest` is the highest number in use."""
 
     manifests: tuple[Manifest, ...]
     damage: tuple[DwError, ...]
@@ -45,11 +45,11 @@ class Chain:
 
 
 async def read_chain(repository: Repository, *, stubs: bool = True, newest: int = 0) -> Chain:
-    """Checks signatures and links. `newest` is a number that is known to have been written.
+    """Reads the manifests and checks their signatures and links. `newest` is a number known to have been written.
 
-    Without `stubs`, only those behind the newest manifest are read.
+    Without `stubs`, only the stubs after the newest manifest are read.
     """
-    paths, damage = await _paths(repository, newest)
+    paths, damage = await _find_paths(repository, newest)
     live = max((number for number, path in paths.items() if path.startswith("manifests/")), default=0)
     manifests, before = [], (0, "")
     for number, path in sorted(paths.items()):
@@ -81,7 +81,7 @@ async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub,
 async def append(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
     """Gives a manifest the next number. If this policy, hold and cut have one already, that is returned."""
     for _ in range(TRIES_MAX):
-        paths, _damage = await _paths(repository, known)
+        paths, _damage = await _find_paths(repository, known)
         newest, previous = max(paths, default=0), ""
         for number, path in sorted(paths.items(), reverse=True):
             if number < newest and path.startswith("stubs/"):
@@ -135,30 +135,30 @@ async def _put(repository: Repository, link: Manifest | Stub) -> bool:
     return await repository.target.put(link.path, [repository.key.sign(link.path, sealed)])
 
 
-async def _paths(repository: Repository, newest: int) -> tuple[dict[int, str], list[DwError]]:
-    """Returns the file of each number. It asks for those that the listing lacks, and for those behind its end."""
-    paths, hidden = await _listed(repository), []
+async def _find_paths(repository: Repository, newest: int) -> tuple[dict[int, str], list[DwError]]:
+    """Returns the path for each number. It probes numbers that the listing omits, and those after its end."""
+    paths, hidden = await _list_paths(repository), []
     numbers = sorted({0, *paths, max([newest, *paths]) + 1})
     for low, high in pairwise(numbers):
         for number in range(low + 1, min(high, low + 1 + HOLE_NUMBERS_MAX)):
-            found = await _probed(repository, number)
-            paths[number] = found or numbered("manifests", number)
-            hidden += [number] if found else []
+            path = await _probe_number(repository, number)
+            paths[number] = path or numbered("manifests", number)
+            hidden += [number] if path else []
     number = numbers[-1]
-    while found := await _probed(repository, number):
-        paths[number] = found
+    while path := await _probe_number(repository, number):
+        paths[number] = path
         hidden.append(number)
         number += 1
-    again = await _listed(repository) if hidden else {}  # they may just have been written
+    again = await _list_paths(repository) if hidden else {}  # they may just have been written
     return paths, [unlisted(paths[number]) for number in hidden if number not in again]
 
 
-async def _listed(repository: Repository) -> dict[int, str]:
+async def _list_paths(repository: Repository) -> dict[int, str]:
     paths = [file.path for folder in ("manifests/", "stubs/") async for file in repository.target.files(folder)]
     return {number: path for path in paths if (number := number_in(path))}
 
 
-async def _probed(repository: Repository, number: int) -> str:
+async def _probe_number(repository: Repository, number: int) -> str:
     for folder in ("stubs", "manifests"):
         if await repository.target.exists(path := numbered(folder, number)):
             return path
@@ -166,17 +166,17 @@ async def _probed(repository: Repository, number: int) -> str:
 
 
 async def mark_end(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
-    """Replaces the writer's former marker. A target that is full, or refuses to delete, keeps that."""
+    """Replaces the writer's previous end marker, which stays if the target is full or refuses deletion."""
     with suppress(NoSpace, PermissionDenied, StorageFailed):  # a directory refuses with the last
-        _ = await repository.store(_path(policy, end), b"")
+        _ = await repository.store(_marker_path(policy, end), b"")
         if former and former.stamp < end.stamp:
-            await repository.target.delete(_path(policy, former))
+            await repository.target.delete(_marker_path(policy, former))
 
 
 async def marked_ends(repository: Repository) -> dict[str, ArchiveEnd]:
     """Returns the highest marker of each policy, if it is authentic and has not just been replaced."""
     files, ends = repository.target.files(REACHED), dict[str, ArchiveEnd]()
-    highest = {found[1]: found async for file in files if (found := _MARKER.fullmatch(file.path))}
+    highest = {match[1]: match async for file in files if (match := _MARKER.fullmatch(file.path))}
     for policy, marker in highest.items():
         with suppress(Corrupt, VersionRefused):
             _ = await repository.load(marker[0])
@@ -189,9 +189,9 @@ async def sweep_markers(repository: Repository) -> None:
     with suppress(PermissionDenied, StorageFailed):
         for policy, end in (await marked_ends(repository)).items():
             async for file in repository.target.files(f"{REACHED}{policy}/"):
-                if file.path < _path(policy, end) and _MARKER.fullmatch(file.path):
+                if file.path < _marker_path(policy, end) and _MARKER.fullmatch(file.path):
                     await repository.target.delete(file.path)
 
 
-def _path(policy: str, end: ArchiveEnd) -> str:
+def _marker_path(policy: str, end: ArchiveEnd) -> str:
     return f"{REACHED}{policy}/{end.hold:016x}-{end.stamp:016x}"

@@ -35,15 +35,15 @@ class Identity:
 
     @property
     def recipient(self) -> str:
-        return _spelled(_PUBLIC, X25519PrivateKey.from_private_bytes(self.secret).public_key().public_bytes_raw())
+        return _format_key(_PUBLIC, X25519PrivateKey.from_private_bytes(self.secret).public_key().public_bytes_raw())
 
     def text(self) -> str:
         """Returns the content of its file."""
-        lines = [f"# recipient: {self.recipient}", _spelled(_SECRET, self.secret), *(f"pin {p}" for p in self.pins)]
+        lines = [f"# recipient: {self.recipient}", _format_key(_SECRET, self.secret), *(f"pin {p}" for p in self.pins)]
         return "\n".join(lines) + "\n"
 
     def unwrap(self, wrapped: bytes) -> bytes | None:
-        """Returns None if the key was not wrapped to this identity."""
+        """Decrypts a wrapped key. Returns None if it was not wrapped for this identity."""
         try:
             return _SUITE.decrypt(wrapped, X25519PrivateKey.from_private_bytes(self.secret), info=_INFO)
         except (InvalidTag, ValueError):
@@ -60,7 +60,7 @@ def parse_identity(text: str) -> Identity:
     lines = [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]
     pins = tuple(line.removeprefix("pin ").strip() for line in lines if line.startswith("pin "))
     rest = "".join(line for line in lines if not line.startswith("pin "))
-    return Identity(secret=_parsed(_SECRET, rest, "identity"), pins=pins)
+    return Identity(secret=_parse_key(_SECRET, rest, "identity"), pins=pins)
 
 
 def read_identity(path: Path) -> Identity:
@@ -73,23 +73,23 @@ def read_identity(path: Path) -> Identity:
 
 def wrap(recipient: str, secret: bytes) -> bytes:
     """Returns the secret in a form that only the recipient's identity opens. Raises InvalidArgument."""
-    public = X25519PublicKey.from_public_bytes(_parsed(_PUBLIC, recipient, "recipient"))
+    public = X25519PublicKey.from_public_bytes(_parse_key(_PUBLIC, recipient, "recipient"))
     try:
         return _SUITE.encrypt(secret, public, info=_INFO)
     except ValueError:
         raise _malformed("recipient") from None
 
 
-def _spelled(prefix: str, key: bytes) -> str:
+def _format_key(prefix: str, key: bytes) -> str:
     return prefix + (key + hashlib.sha256(key).digest()[:4]).hex()
 
 
-def _parsed(prefix: str, text: str, what: str) -> bytes:
+def _parse_key(prefix: str, text: str, what: str) -> bytes:
     try:
         key = bytes.fromhex(text.removeprefix(prefix))[:32]
     except ValueError:
         raise _malformed(what) from None
-    if _spelled(prefix, key) != text:
+    if _format_key(prefix, key) != text:
         raise _malformed(what)
     return key
 

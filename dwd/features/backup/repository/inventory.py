@@ -1,4 +1,4 @@
-"""What pruning, verifying and exporting need: which files belong to what, and whether a file is sound.
+"""Lists the files that a backup needs and checks their integrity, for prune, verify and export.
 
 `config/` and `stubs/` are always needed. `chain.read_chain` checks the manifests, `chain.retire` prunes one, and
 `archive.reach` finds holes among the segments.
@@ -21,7 +21,7 @@ from dwd.features.backup.repository.repository import Repository
 
 
 async def files_of(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
-    """Returns the paths of all files that it needs, with its own last. No page is read for that."""
+    """Returns the paths that a manifest or archive entry needs, with its own last. It reads no page."""
     if isinstance(what, Manifest):
         tree = await Reader(repository).tree(what)
         return [*tree.packs, *(page.path for page in tree.pages), what.tree, what.control, what.path]
@@ -36,8 +36,8 @@ async def archived(
 ) -> AsyncIterator[Segment | ControlEntry]:
     """Yields a folder of the archive in the order of its paths."""
     async for file in repository.target.files(folder, after=after):
-        if (found := archived_at(file.path)) is not None:
-            yield found
+        if (entry := archived_at(file.path)) is not None:
+            yield entry
 
 
 def follows(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
@@ -46,7 +46,7 @@ def follows(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
         return False
     if isinstance(entry, ControlEntry):
         return entry.stamp > manifest.cut
-    position = next((one.position for one in manifest.positions if one.shard == entry.shard), 0)
+    position = next((start.position for start in manifest.positions if start.shard == entry.shard), 0)
     return entry.last > position or entry.watermark > manifest.cut
 
 

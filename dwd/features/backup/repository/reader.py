@@ -1,6 +1,6 @@
-"""Tells what a repository can restore, and opens views of it.
+"""Reports what a repository can restore, and opens point-in-time views of it.
 
-Invariant: a view is given only for a stamp up to which sealed files vouch for every shard.
+Invariant: a view opens only if authenticated files cover every shard up to its stamp.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ class Reader:
         self.repository = repository
 
     async def manifests(self, policy: str = "") -> list[Manifest]:
-        """Returns the sound backups, oldest first. `read_chain` tells about the others."""
-        return _chosen((await read_chain(self.repository, stubs=False)).manifests, policy, None)
+        """Returns the intact backups, oldest first. `read_chain` reports the damaged ones."""
+        return _filter_manifests((await read_chain(self.repository, stubs=False)).manifests, policy, None)
 
     async def manifest(self, backup: str) -> Manifest:
         """Returns the backup with an id such as b17. Raises NotFound, and Corrupt if it was lost."""
-        number = int(found[1]) if (found := re.fullmatch(r"b([0-9]{1,10})", backup)) else 0
+        number = int(match[1]) if (match := re.fullmatch(r"b([0-9]{1,10})", backup)) else 0
         path, target = numbered("manifests", number), self.repository.target
         if await target.exists(numbered("stubs", number)):
             raise NotFound("repository.pruned", f"backup {backup} was pruned", hint=_HINT)
@@ -55,28 +55,31 @@ class Reader:
         raise NotFound("repository.no_such_backup", f"backup {backup[:40]!r} not found", hint=_HINT)
 
     async def windows(self, policy: str = "") -> list[Window]:
-        """Returns what the names of the files promise, by policy and time. A backup alone is a window of one stamp."""
-        manifests = sorted(await self.manifests(policy), key=lambda one: one.policy)
-        found: list[Window] = []
-        for at, manifest in enumerate(manifests, 1):
-            following = [one.cut for one in manifests[at : at + 1] if one.policy == manifest.policy]
+        """Returns the restorable periods according to file names, sorted by policy and time.
+
+        A backup without an archive is a window of one stamp.
+        """
+        manifests = sorted(await self.manifests(policy), key=lambda backup: backup.policy)
+        windows: list[Window] = []
+        for index, manifest in enumerate(manifests, 1):
+            following = [backup.cut for backup in manifests[index : index + 1] if backup.policy == manifest.policy]
             last, _ = await reach(self.repository, manifest, min(following, default=FOR_EVER))
             window = Window(policy=manifest.policy, scope=manifest.scope, first=manifest.cut, last=last)
-            if found and (found[-1].policy, found[-1].scope, found[-1].last) == (
+            if windows and (windows[-1].policy, windows[-1].scope, windows[-1].last) == (
                 window.policy,
                 window.scope,
                 window.first,
             ):
-                window = replace(window, first=found.pop().first)
-            found.append(window)
-        return found
+                window = replace(window, first=windows.pop().first)
+            windows.append(window)
+        return windows
 
     async def gaps(self, policy: str = "") -> list[Gap]:
         """Returns the times between the windows of each policy."""
         return [
-            Gap(policy=one.policy, after=one.last, before=other.first)
-            for one, other in pairwise(await self.windows(policy))
-            if one.policy == other.policy and one.last < other.first
+            Gap(policy=earlier.policy, after=earlier.last, before=later.first)
+            for earlier, later in pairwise(await self.windows(policy))
+            if earlier.policy == later.policy and earlier.last < later.first
         ]
 
     async def tree(self, manifest: Manifest) -> Tree:
@@ -90,9 +93,9 @@ class Reader:
         """Returns the state at a backup's cut, or at a later stamp. Raises NotFound repository.not_covered, Corrupt."""
         stamp = manifest.cut if stamp is None else stamp
         if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
-            raise _not_covered(f"backup {manifest.id} was taken at {_time(manifest.cut)}")
+            raise _not_covered(f"backup {manifest.id} was taken at {_format_stamp(manifest.cut)}")
         if stamp > manifest.cut and await is_ended(self.repository, manifest):
-            raise _not_covered(f"the changes after backup {manifest.id} ({_time(manifest.cut)}) were pruned")
+            raise _not_covered(f"the changes after backup {manifest.id} ({_format_stamp(manifest.cut)}) were pruned")
         tree, changes = await self.tree(manifest), Spool(self.repository.scratch)
         packs, control, named = set(tree.packs), [manifest.control], Stamp(0)
         if stamp > manifest.cut:
@@ -106,7 +109,9 @@ class Reader:
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
                 if walk.covered < stamp:
                     whose = f" of shard {start.shard}" if start.shard else ""
-                    raise walk.hole or _not_covered(f"the archive{whose} ends at {_time(walk.covered)}", _END_HINT)
+                    raise walk.hole or _not_covered(
+                        f"the archive{whose} ends at {_format_stamp(walk.covered)}", _END_HINT
+                    )
             control = await control_paths(self.repository, manifest, stamp, named)
         return View(
             self.repository, manifest, stamp=stamp, tree=tree, changes=changes, packs=packs, control_paths=control
@@ -121,15 +126,15 @@ class Reader:
         if stamp is None:
             return await self.view(*await self.latest(policy=policy, scope=scope))
         chain = await read_chain(self.repository, stubs=False)
-        earlier = [one for one in _widest(chain.manifests, policy, scope) if one.cut <= stamp]
+        earlier = [backup for backup in _select_widest(chain.manifests, policy, scope) if backup.cut <= stamp]
         errors: list[DwError] = []
-        for manifest in _newest_of_each(earlier):
+        for manifest in _newest_per_policy(earlier):
             try:
                 return await self.view(manifest, stamp)
             except (NotFound, Corrupt, VersionRefused) as error:
                 errors.append(error)
         if stamp_ms(Stamp(stamp + 1)) > stamp_ms(stamp):
-            for manifest in _newest_of_each(earlier):
+            for manifest in _newest_per_policy(earlier):
                 end, holes = await reach(self.repository, manifest, stamp)
                 if end < stamp and stamp_ms(end) == stamp_ms(stamp) and not holes:
                     return await self.view(manifest, end)
@@ -138,17 +143,20 @@ class Reader:
     async def latest(self, *, policy: str = "", scope: Scope | None = None) -> tuple[Manifest, Stamp]:
         """Returns the newest state. Raises NotFound, and Corrupt if damage may hide a newer one."""
         chain = await read_chain(self.repository, stubs=False)
-        candidates = _newest_of_each(_widest(chain.manifests, policy, scope))
-        sound, newest = {one.number for one in chain.manifests}, max((one.number for one in candidates), default=0)
+        candidates = _newest_per_policy(_select_widest(chain.manifests, policy, scope))
+        sound, newest = (
+            {backup.number for backup in chain.manifests},
+            max((backup.number for backup in candidates), default=0),
+        )
         for error in chain.damage:
             if (number := number_in(str(error.fields.get("file", "")))) > newest and number not in sound:
                 raise error
         if not candidates:
             raise NotFound("repository.no_such_backup", "the repository has no backup of this scope", hint=_HINT)
-        reaches = [(one, *await reach(self.repository, one)) for one in candidates]
-        manifest, stamp, holes = max(reaches, key=lambda one: one[1])
+        reaches = [(backup, *await reach(self.repository, backup)) for backup in candidates]
+        manifest, stamp, holes = max(reaches, key=lambda entry: entry[1])
         if holes:
-            earlier = f"a time before {_time(stamp)} or to backup {manifest.id}"
+            earlier = f"a time before {_format_stamp(stamp)} or to backup {manifest.id}"
             holes[0].hint = f"recover the file from a copy, or restore to {earlier}"
             raise holes[0]
         return manifest, stamp
@@ -161,36 +169,36 @@ async def named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Stan
     """
     repository = reader.repository
 
-    async def saved(base: Manifest, stamp: Stamp) -> tuple[Stamp, tuple[tuple[str, Standing], ...]]:
+    async def read_states(base: Manifest, stamp: Stamp) -> tuple[Stamp, tuple[tuple[str, Standing], ...]]:
         paths = await control_paths(repository, base, stamp, Stamp(0)) if base.positions else [base.control]
         return stamp, (await asyncio.to_thread(from_json, SavedControl, await repository.load(paths[-1]))).named_keys
 
     own, stamp = await reader.latest(policy=manifest.policy)
-    found = [await saved(own, stamp)]
-    for last in {(one.cluster, one.policy): one for one in await reader.manifests()}.values():
+    states = [await read_states(own, stamp)]
+    for last in {(backup.cluster, backup.policy): backup for backup in await reader.manifests()}.values():
         if last.number != own.number:
             with suppress(Corrupt, NotFound, VersionRefused):
-                found.append(await saved(last, (await reach(repository, last))[0]))
-    return {name: state for _, keys in sorted(found, key=lambda one: one[0]) for name, state in keys}
+                states.append(await read_states(last, (await reach(repository, last))[0]))
+    return {name: state for _, keys in sorted(states, key=lambda entry: entry[0]) for name, state in keys}
 
 
-def _chosen(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:
-    fitting = (one for one in manifests if scope is None or one.scope.covers(scope.bucket, scope.prefix))
-    return sorted((one for one in fitting if policy in {"", one.policy}), key=lambda one: one.cut)
+def _filter_manifests(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:
+    fitting = (backup for backup in manifests if scope is None or backup.scope.covers(scope.bucket, scope.prefix))
+    return sorted((backup for backup in fitting if policy in {"", backup.policy}), key=lambda backup: backup.cut)
 
 
-def _widest(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:
-    whole = _chosen(manifests, policy, Scope()) if scope is None and not policy else []
-    return whole or _chosen(manifests, policy, scope)
+def _select_widest(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:
+    whole = _filter_manifests(manifests, policy, Scope()) if scope is None and not policy else []
+    return whole or _filter_manifests(manifests, policy, scope)
 
 
-def _newest_of_each(manifests: Sequence[Manifest]) -> list[Manifest]:
-    return sorted({one.policy: one for one in manifests}.values(), key=lambda one: -one.cut)
+def _newest_per_policy(manifests: Sequence[Manifest]) -> list[Manifest]:
+    return sorted({backup.policy: backup for backup in manifests}.values(), key=lambda backup: -backup.cut)
 
 
 def _not_covered(why: str, hint: str = _HINT) -> NotFound:
     return NotFound("repository.not_covered", f"cannot restore to that time: {why}", hint=hint)
 
 
-def _time(stamp: Stamp) -> str:
+def _format_stamp(stamp: Stamp) -> str:
     return format_instant(stamp_ms(stamp))

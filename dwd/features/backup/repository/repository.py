@@ -83,13 +83,13 @@ class Repository:
     async def reload(self) -> Config:
         """Reads the newest configuration. Raises Corrupt also if it is older than one that was seen before."""
         known = self.config
-        found = await read_config(self.target)
-        if found.public != self.key.public:
-            raise damaged(found.path, "belongs to another repository")
-        if found.generation < known.generation:
+        newest = await read_config(self.target)
+        if newest.public != self.key.public:
+            raise damaged(newest.path, "belongs to another repository")
+        if newest.generation < known.generation:
             raise missing(known.path)
-        self.config = found
-        return found
+        self.config = newest
+        return newest
 
     async def check_owner(self, cluster: str) -> None:
         """Raises SafetyRefused unless this cluster is the one that may write now."""
@@ -110,43 +110,43 @@ class Repository:
                 await self._configure(replace(config, owner=cluster))
 
     async def keep_reserve(self) -> None:
-        """Sets room aside for the small files of a prune or a take-over, if there is any."""
+        """Reserves space, if there is any, for the small files that a prune or takeover writes."""
         if not await self.target.exists(RESERVE):
             with suppress(NoSpace, PermissionDenied):
                 _ = await self.target.put(RESERVE, [secrets.token_bytes(RESERVE_BYTES)])
 
     async def release_reserve(self) -> None:
-        """Frees that room, if the target lets files be deleted."""
+        """Deletes the reserve file, if the target allows deletion."""
         if await self.target.exists(RESERVE):
             with suppress(PermissionDenied):
                 await self.target.delete(RESERVE)
 
     async def rename_from_now(self, cluster: str) -> None:
-        """Makes the next generation, in which equal contents get other names. Raises as `check_owner`, and Conflict."""
+        """Starts a generation in which content-addressed files get new names. Raises as `check_owner`, and Conflict."""
         await self.check_owner(cluster)
         await self._configure(self.config)
 
     async def add_recipient(self, recipient: str, *, escrow: bool = False) -> None:
         """Lets one more identity open all backups, the earlier ones too."""
         config = await self.reload()
-        others = [one for one in config.recipients if one.recipient != recipient]
+        others = [entry for entry in config.recipients if entry.recipient != recipient]
         added = Recipient(recipient=recipient, escrow=escrow, wrapped=wrap(recipient, self.key.secret))
         await self._configure(replace(config, recipients=(*others, added)))
 
     async def remove_recipient(self, recipient: str) -> None:
         """Takes a recipient off the list. This revokes nothing: the key stays, and older generations still wrap it."""
         config = await self.reload()
-        others = tuple(one for one in config.recipients if one.recipient != recipient)
+        others = tuple(entry for entry in config.recipients if entry.recipient != recipient)
         if others == config.recipients:
             raise NotFound("repository.no_such_recipient", "the repository has no such recipient")
         await self._configure(replace(config, recipients=others))
 
     async def load(self, path: str) -> bytes:
-        """Returns the content of a sealed file."""
+        """Reads and decrypts a file."""
         return await asyncio.to_thread(self.key.unseal, path, await self.target.get(path))
 
     async def store(self, path: str, plain: bytes) -> int:
-        """Writes a sealed file, and returns its size. A sound file of that name stays, and 0 is returned."""
+        """Encrypts and writes a file, and returns its size. Returns 0 if an intact file of that name exists."""
         sealed = await asyncio.to_thread(self.key.seal, path, plain, secrets.token_bytes(SALT_BYTES))
         if len(sealed) > FILE_BYTES_MAX:
             raise InvalidArgument("repository.too_large", f"{path} is too large", hint="back up smaller scopes")
@@ -194,17 +194,17 @@ async def create_repository(
 ) -> Repository:
     """Makes a repository in an empty place. Raises AlreadyExists, InvalidArgument.
 
-    `secret` is its key of 32 random bytes, for a caller who stores that first. With `lock_days`, the target is told to
-    keep all that a backup needs for so long.
+    `secret` is its key of 32 random bytes, for a caller who stores that first. With `lock_days`, the target must
+    retain each backup's files for that many days.
     """
     key = RepositoryKey(secret or secrets.token_bytes(KEY_BYTES))
     wrapped = tuple(
-        Recipient(recipient=one, escrow=one in escrow, wrapped=wrap(one, key.secret))
-        for one in dict.fromkeys([*recipients, *escrow])
+        Recipient(recipient=recipient, escrow=recipient in escrow, wrapped=wrap(recipient, key.secret))
+        for recipient in dict.fromkeys([*recipients, *escrow])
     )
     config = Config(generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days)
     await require_empty(target)
-    await _check_fit(target, lock_days)
+    await _check_capabilities(target, lock_days)
     if not await _put_config(target, key, config):
         raise _location_taken()
     return Repository(target, key, config, scratch)
@@ -229,19 +229,21 @@ async def open_repository(target: Target, key: Identity | bytes, *, scratch: Pat
     the identity, or opening by the secret shows that.
     """
     config = await read_config(target)
-    found, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
-    if fingerprint not in {"", found} or (pins and found not in pins):
-        message = f"{config.path} has fingerprint {found}, which does not match the pinned fingerprint"
+    actual, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
+    if fingerprint not in {"", actual} or (pins and actual not in pins):
+        message = f"{config.path} has fingerprint {actual}, which does not match the pinned fingerprint"
         hint = "check the location; if it is correct, the repository has been replaced"
         raise Corrupt("repository.wrong_fingerprint", message, hint=hint, file=config.path)
     # A drill hands the repository's own secret to its scratch cluster in the form of an identity.
     tried = (
-        (*(key.unwrap(one.wrapped) for one in config.recipients), key.secret) if isinstance(key, Identity) else (key,)
+        (*(key.unwrap(entry.wrapped) for entry in config.recipients), key.secret)
+        if isinstance(key, Identity)
+        else (key,)
     )
     for secret in tried:
         if secret is not None and (opened := RepositoryKey(secret)).public == config.public:
             return Repository(target, opened, config, scratch)
-    hint = "use the identity of one of these recipients: " + ", ".join(one.recipient for one in config.recipients)
+    hint = "use the identity of one of these recipients: " + ", ".join(entry.recipient for entry in config.recipients)
     raise PermissionDenied(
         "repository.wrong_key", f"this key cannot decrypt {config.path}", hint=hint, file=config.path
     )
@@ -267,7 +269,7 @@ async def read_config(target: Target) -> Config:
     return config
 
 
-async def _check_fit(target: Target, lock_days: int) -> None:
+async def _check_capabilities(target: Target, lock_days: int) -> None:
     if lock_days and not await target.can_retain():
         hint = "use a bucket created with object lock, or do not request a lock"
         raise InvalidArgument("repository.no_lock", "this target does not support object lock", hint=hint)
@@ -299,7 +301,7 @@ class Index:
     def __init__(self, target: Target, key: RepositoryKey, scratch: Path) -> None:
         self._target = target
         self._key = key
-        self._database = _database_of(scratch, key.public)
+        self._database = _get_index_database(scratch, key.public)
 
     async def find(self, blobs: Collection[bytes]) -> list[BlobPlace]:
         """Returns all known places of these blobs."""
@@ -312,17 +314,17 @@ class Index:
         return await self._database.run(read) if blobs else []
 
     async def note(self, places: list[BlobPlace]) -> None:
-        """Learns the whole table of one pack."""
+        """Adds one pack's whole table to the index."""
 
         def write(db: apsw.Connection) -> None:
-            rows = ((one.blob, one.pack, one.offset, one.length) for one in places)
+            rows = ((place.blob, place.pack, place.offset, place.length) for place in places)
             _ = db.executemany("INSERT OR IGNORE INTO blobs VALUES (?, ?, ?, ?)", rows)
             _ = db.execute("INSERT OR IGNORE INTO packs VALUES (?)", (places[0].pack,))
 
         await self._database.run(write)
 
     async def learn(self, packs: Collection[str]) -> list[DwError]:
-        """Reads the tables of those packs that are not known yet. Returns the damage that it met."""
+        """Indexes the packs that are not yet known, and returns errors for the damaged ones."""
         damage: list[DwError] = []
 
         async def read(pack: str) -> None:
@@ -340,7 +342,7 @@ class Index:
         return damage
 
     async def refresh(self) -> None:
-        """Learns all packs that the target lists, but for the damaged ones."""
+        """Indexes every intact pack that the target lists."""
         packs = []
         async for file in self._target.files("packs/"):
             packs.append(file.path)
@@ -358,6 +360,6 @@ class Index:
 
 
 @lru_cache(maxsize=INDEXES_KEPT_MAX)
-def _database_of(scratch: Path, _public: bytes) -> ScratchDatabase:
-    """Outlives one opening of a repository, because filling it costs a request for each pack."""
+def _get_index_database(scratch: Path, _public: bytes) -> ScratchDatabase:
+    """Returns the index database. It is cached across opens, because filling it costs one request per pack."""
     return ScratchDatabase(scratch, _SCHEMA)

@@ -1,4 +1,4 @@
-"""Tables that may outgrow memory. They lie in files without names, so nothing is left behind, even by a crash."""
+"""Stores tables that may outgrow memory in unlinked files, so that even a crash leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ A = TypeVar("A")
 
 
 class ScratchDatabase:
-    """A database that is made when first used, and gone when its last user is. After a failure it begins empty."""
+    """A temporary database that is created on first use and vanishes with its last user. A failure empties it."""
 
     def __init__(self, directory: Path, schema: LiteralString) -> None:
         self._directory = directory
@@ -46,7 +46,7 @@ class ScratchDatabase:
             try:
                 connection = self._open() if connection is None else connection
                 _ = connection.execute("BEGIN")
-                found = work(connection)
+                result = work(connection)
                 _ = connection.execute("COMMIT")
             except OSError as error:
                 raise translated(error, f"writing to {self._directory}") from error
@@ -56,7 +56,7 @@ class ScratchDatabase:
                     "repository.scratch", message, hint="free up space in that directory and try again"
                 ) from error
             self._connection = connection
-            return found
+            return result
 
     def _open(self) -> apsw.Connection:
         self._directory.mkdir(parents=True, exist_ok=True)
@@ -79,37 +79,42 @@ class Spool:
     async def put(self, rows: Iterable[tuple[int, Row]]) -> None:
         """Takes rows with their stamps, and iterates over them in a thread. Among equal stamps the later row wins."""
         statement = "INSERT INTO rows VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET stamp=?2, row=?3 WHERE stamp<=?2"
-        values = ((key, stamp, self._sealed(row)) for stamp, (key, row) in rows)
-        _ = await self._database.run(lambda db: self._same(db).executemany(statement, values).fetchall())
+        values = ((key, stamp, self._encrypt(row)) for stamp, (key, row) in rows)
+        _ = await self._database.run(
+            lambda db: self._require_same_connection(db).executemany(statement, values).fetchall()
+        )
 
     async def batch(self, after: bytes, last: bytes = END) -> list[Row]:
-        """Returns the next rows behind `after` and up to `last`, about BATCH_BYTES at most."""
+        """Returns the next rows above `after` and up to `last`, about BATCH_BYTES at most."""
 
         def read(db: apsw.Connection) -> list[Row]:
-            found, held = [], 0
+            rows, held = [], 0
             statement = "SELECT key, row FROM rows WHERE key>? AND key<=? ORDER BY key"
-            with closing(self._same(db).execute(statement, (after, last))) as cursor:
+            with closing(self._require_same_connection(db).execute(statement, (after, last))) as cursor:
                 for key, row in cursor:
-                    found.append((key, self._cipher.decrypt(row[:12], row[12:], None)))
+                    rows.append((key, self._cipher.decrypt(row[:12], row[12:], None)))
                     held += len(key) + len(row)
                     if held >= BATCH_BYTES:
                         break
-            return found
+            return rows
 
         return [] if self._used is None else await self._database.run(read)
 
     async def next_key(self, after: bytes) -> bytes:
-        """Returns the first sort key behind `after`, or END."""
+        """Returns the first sort key above `after`, or END."""
         if self._used is None:
             return END
         statement = "SELECT min(key) FROM rows WHERE key>?"
-        return await self._database.run(lambda db: self._same(db).execute(statement, (after,)).get) or END
+        return (
+            await self._database.run(lambda db: self._require_same_connection(db).execute(statement, (after,)).get)
+            or END
+        )
 
-    def _sealed(self, row: bytes) -> bytes:
+    def _encrypt(self, row: bytes) -> bytes:
         nonce = next(self._nonces).to_bytes(12)
         return nonce + self._cipher.encrypt(nonce, row, None)
 
-    def _same(self, db: apsw.Connection) -> apsw.Connection:
+    def _require_same_connection(self, db: apsw.Connection) -> apsw.Connection:
         if self._used is not None and self._used is not db:
             raise StorageFailed(
                 "repository.scratch", "a temporary table was lost in an earlier failure", hint="try again"

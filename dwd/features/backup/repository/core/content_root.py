@@ -3,7 +3,7 @@
 It is the sum of the versions' SHA-256 digests, modulo 2**256. So order does not matter, and a job can keep a partial
 sum in its cursor. It leaves out what a restore changes: names of blobs, wrapped keys, and headers.
 
-Hazard: a sum shows accidents, but not sets that somebody made to collide. The Merkle root guards against forgery.
+Hazard: a sum detects accidents, but not deliberate collisions. The Merkle root guards against forgery.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ _NONCE = bytes(12)
 
 
 class RepositoryKey:
-    """Seals, names and signs with keys that follow from one secret. Whatever opens raises Corrupt."""
+    """Encrypts, names and signs files with keys derived from one secret. Failed decryption raises Corrupt."""
 
     def __init__(self, secret: bytes) -> None:
         self.secret = secret
@@ -41,7 +41,7 @@ class RepositoryKey:
         self.public = self._signing.public_key().public_bytes_raw()
 
     def name_of(self, plain: bytes) -> str:
-        """Returns a digest that tells nothing about the bytes to whoever lacks the key."""
+        """Returns a keyed digest, which reveals nothing about the bytes without the key."""
         return hmac.digest(self._naming, plain, "sha256")[:20].hex()
 
     def box(self, plain: bytes, *, context: bytes, salt: bytes) -> bytes:
@@ -61,7 +61,7 @@ class RepositoryKey:
         return zstandard.decompress(self.unbox(path, body_of(path, stored), context=path.encode()))
 
     def sign(self, path: str, stored: bytes) -> bytes:
-        """Returns the bytes with their signature behind them."""
+        """Returns the bytes with their signature appended."""
         return stored + self._signing.sign(path.encode() + b"\0" + stored)
 
     def _cipher(self, salt: bytes) -> AESGCM:
@@ -81,10 +81,10 @@ def body_of(path: str, stored: bytes) -> memoryview:
     """Returns what follows the magic and the format. Raises Corrupt, VersionRefused."""
     if stored.startswith(HEAD):
         return memoryview(stored)[len(HEAD) :]
-    found = int.from_bytes(stored[len(MAGIC) : len(HEAD)])
-    raise too_new(path, found) if stored.startswith(MAGIC) and found > FORMAT else damaged(path)
+    version = int.from_bytes(stored[len(MAGIC) : len(HEAD)])
+    raise too_new(path, version) if stored.startswith(MAGIC) and version > FORMAT else damaged(path)
 
 
 def fingerprint_of(public: bytes) -> str:
-    """Returns the 32 hex digits by which people recognise a repository."""
+    """Returns the 32 hex digits by which people recognize a repository."""
     return hashlib.sha256(public).hexdigest()[:32]

@@ -1,4 +1,4 @@
-"""A pack holds blobs, each in a box of its own, behind the table that says where they are.
+"""Defines the pack format: a table of contents, then blobs, each in its own encrypted envelope (box).
 
     pack   "DWDB" | format u16 | length of the next box u32 | box of the table | box of each blob
     table  fields, each: length of the blob's box u32 | its tag[16] | the blob's name
@@ -28,7 +28,7 @@ _TABLE_AT = len(HEAD) + 4
 
 @frozen
 class BlobPlace:
-    """Says where the box of a blob lies."""
+    """The location of an encrypted blob in a pack."""
 
     blob: bytes
     pack: str
@@ -37,7 +37,7 @@ class BlobPlace:
 
 
 def pack_head(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: bytes) -> tuple[str, bytes]:
-    """Returns the path of the pack of these boxes, and the bytes that stand before them."""
+    """Returns the path and header of a pack that holds these encrypted blobs."""
     table = join_fields(len(box).to_bytes(4) + box[-TAG_BYTES:] + blob for blob, box in boxes.items())
     path = f"packs/{key.name_of(table)}"
     return path, HEAD + join_fields([key.box(table, context=path.encode(), salt=salt)])
@@ -53,9 +53,9 @@ def head_bytes(path: str, start: bytes) -> int:
 
 def places_in(key: RepositoryKey, path: str, head: bytes) -> list[BlobPlace]:
     """Reads the table of a pack. Raises Corrupt, VersionRefused."""
-    offset, found = head_bytes(path, head), []
+    offset, places = head_bytes(path, head), []
     for entry in split_fields(key.unbox(path, head[_TABLE_AT:offset], context=path.encode())):
         length = int.from_bytes(entry[:4])
-        found.append(BlobPlace(blob=entry[4 + TAG_BYTES :], pack=path, offset=offset, length=length))
+        places.append(BlobPlace(blob=entry[4 + TAG_BYTES :], pack=path, offset=offset, length=length))
         offset += length
-    return found
+    return places

@@ -13,11 +13,11 @@ from dwd.base.units import KIB
 from dwd.features.backup.repository.core.rows import Row, join_fields, split_fields
 
 PAGE_BYTES = 512 * KIB
-"""The usual size. A page ends at the latest with the row that takes it past four times as much."""
+"""The average page size. A page always ends once it reaches four times this size."""
 
 
 def cut_pages(rows: Sequence[Row], page_bytes: int) -> tuple[list[Sequence[Row]], list[Row]]:
-    """Returns the pages that end at a boundary, and the rows behind the last of them."""
+    """Returns the pages that end at a boundary, and the rows after the last of them."""
     pages, start, held = [], 0, 0
     for end, (key, row) in enumerate(rows, 1):
         weight = len(key) + len(row)
@@ -30,7 +30,7 @@ def cut_pages(rows: Sequence[Row], page_bytes: int) -> tuple[list[Sequence[Row]]
 
 def overlaid(rows: Iterable[Row], changes: Iterable[Row]) -> list[Row]:
     """Returns the rows that are left after the changes, in order."""
-    return sorted(one for one in dict(chain(rows, changes)).items() if one[1])
+    return sorted(row for row in dict(chain(rows, changes)).items() if row[1])
 
 
 def encode_page(rows: Iterable[Row]) -> bytes:

@@ -1,4 +1,4 @@
-"""Versions as bytes. All numbers are big-endian.
+"""Encodes object versions as rows. All numbers are big-endian.
 
     fields    (length u32 | bytes)*
     sort key  bucket | 00 | key, with 00 written as 00 ff | 00 00 | version u64
@@ -8,7 +8,7 @@
     blocks    fields, each: length u32 | crc32c u32 | plain u32 | packing u32 | within u64 | blob size u8 | blob | salt
 
 Invariant: sort keys compare as `VersionName`s do.
-Hazard: the decoders trust their input. It must come out of a box.
+Hazard: the decoders trust their input. It must be authenticated first.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ _BLOCK = struct.Struct(">IIIIQB")
 
 
 def join_fields(fields: Iterable[bytes]) -> bytes:
-    """Returns the fields, each behind its length."""
-    return b"".join([piece for one in fields for piece in (len(one).to_bytes(4), one)])
+    """Concatenates the fields, each prefixed with its length."""
+    return b"".join([piece for field in fields for piece in (len(field).to_bytes(4), field)])
 
 
 def split_fields(joined: bytes) -> list[bytes]:
     """Undoes `join_fields`."""
-    found, at = [], 0
-    while at < len(joined):
-        start = at + 4
-        at = start + int.from_bytes(joined[at:start])
-        found.append(joined[start:at])
-    return found
+    fields, offset = [], 0
+    while offset < len(joined):
+        start = offset + 4
+        offset = start + int.from_bytes(joined[offset:start])
+        fields.append(joined[start:offset])
+    return fields
 
 
 def sort_prefix(bucket: str, prefix: str) -> bytes:

@@ -26,9 +26,9 @@ _CONTROL = re.compile(f"archive/{_POLICY}/{_NUMBER}/control/{_NUMBER}-{_NUMBER}"
 
 @frozen
 class Segment:
-    """Holds a shard's history behind the position `after`, up to and including the position `last`.
+    """Holds a shard's history after the position `after`, up to and including the position `last`.
 
-    Positions are any numbers that rise along the history. Every change behind `last` has a stamp above `watermark`.
+    Positions are any numbers that rise along the history. Every change after `last` has a stamp above `watermark`.
     Segments may overlap. One with `after == last` holds nothing, and only moves the watermark.
     """
 
@@ -47,7 +47,7 @@ class Segment:
 
 @frozen
 class ControlEntry:
-    """Holds control as it was from `stamp` on. `previous` is the stamp of the entry before it, or 0."""
+    """An archived control state, valid from `stamp`. `previous` is the preceding entry's stamp, or 0."""
 
     policy: str
     hold: int
@@ -65,7 +65,7 @@ def shard_folder(policy: str, hold: int, shard: int) -> str:
 
 
 def control_folder(policy: str, hold: int) -> str:
-    """Returns the folder of the entries of control."""
+    """Returns the folder of the archived control states."""
     return f"{hold_folder(policy, hold)}control/"
 
 
@@ -80,12 +80,12 @@ def hold_folder(policy: str, hold: int) -> str:
 
 def archived_at(path: str) -> Segment | ControlEntry | None:
     """Returns what a path names, or None if it names no file of the archive."""
-    if found := _SEGMENT.fullmatch(path):
-        hold, shard, last, watermark, after = (int(digits, 16) for digits in found.groups()[1:])
-        return Segment(policy=found[1], hold=hold, shard=shard, after=after, last=last, watermark=Stamp(watermark))
-    if found := _CONTROL.fullmatch(path):
-        hold, stamp, previous = (int(digits, 16) for digits in found.groups()[1:])
-        return ControlEntry(policy=found[1], hold=hold, stamp=Stamp(stamp), previous=Stamp(previous))
+    if match := _SEGMENT.fullmatch(path):
+        hold, shard, last, watermark, after = (int(digits, 16) for digits in match.groups()[1:])
+        return Segment(policy=match[1], hold=hold, shard=shard, after=after, last=last, watermark=Stamp(watermark))
+    if match := _CONTROL.fullmatch(path):
+        hold, stamp, previous = (int(digits, 16) for digits in match.groups()[1:])
+        return ControlEntry(policy=match[1], hold=hold, stamp=Stamp(stamp), previous=Stamp(previous))
     return None
 
 
@@ -100,7 +100,7 @@ def encode_segment(packs: Iterable[str], control: Stamp, changes: Iterable[Saved
 def decode_segment(plain: bytes) -> tuple[list[str], list[tuple[Stamp, Row]]]:
     """Returns the packs that a segment needs, and its changes."""
     _, *rest = split_fields(plain)
-    changes = [(Stamp(int.from_bytes(rest[at])), (rest[at + 1], rest[at + 2])) for at in range(0, len(rest), 3)]
+    changes = [(Stamp(int.from_bytes(rest[i])), (rest[i + 1], rest[i + 2])) for i in range(0, len(rest), 3)]
     return packs_needed(plain), changes
 
 

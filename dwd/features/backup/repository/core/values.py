@@ -47,7 +47,7 @@ class Page:
     packs: tuple[str, ...]
     unsaved: int = 0
     pack_bytes: tuple[int, ...] = ()
-    """So many bytes of each of its packs are needed for it. Release 1.1 does not say."""
+    """The bytes that the page uses in each of its packs. Release 1.1 does not record them."""
 
 
 @frozen
@@ -66,14 +66,14 @@ class Tree:
         paths = [*(page.path for page in self.pages), *self.packs]
         level = [hashlib.sha256(b"\0" + path.encode()).digest() for path in paths] or [hashlib.sha256().digest()]
         while len(level) > 1:
-            pairs = [level[at : at + 2] for at in range(0, len(level), 2)]
+            pairs = [level[index : index + 2] for index in range(0, len(level), 2)]
             level = [hashlib.sha256(b"\1" + b"".join(pair)).digest() if pair[1:] else pair[0] for pair in pairs]
         return level[0].hex()
 
 
 @frozen
 class ShardPosition:
-    """Says that a backup holds the history of a shard, or with 0 of all, up to and including `position`."""
+    """The last changelog position of a shard that a backup includes. Shard 0 means all shards."""
 
     shard: int
     position: int
@@ -107,9 +107,9 @@ class Manifest:
     content_root: str
     locked_until_unix_ms: int = 0
     unsaved: int = 0
-    """So many of its versions lack their bytes."""
+    """The number of versions saved without their data."""
     automatic: bool = False
-    """Nobody asked for it. It serves the archive, and takes no other backup's place in a retention."""
+    """Whether the archiver started this backup. Retention rules do not count such backups."""
     archived: tuple[ArchiveEnd, ...] = ()
 
     @property

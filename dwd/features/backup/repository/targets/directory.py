@@ -66,14 +66,14 @@ class DirectoryTarget:
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
         done = ""
         while True:
-            paths = await self._paths(folder, after, done)
-            for at in range(0, len(paths), FILES_AT_ONCE):
-                for found in await self._described(folder, paths[at : at + FILES_AT_ONCE]):
-                    if found.path.endswith("/"):
-                        async for below in self.files(found.path, after=after):
+            paths = await self._list_paths(folder, after, done)
+            for start in range(0, len(paths), FILES_AT_ONCE):
+                for entry in await self._stat_files(folder, paths[start : start + FILES_AT_ONCE]):
+                    if entry.path.endswith("/"):
+                        async for below in self.files(entry.path, after=after):
                             yield below
                     else:
-                        yield found
+                        yield entry
             if len(paths) < NAMES_AT_ONCE:
                 return
             done = paths[-1]
@@ -95,31 +95,31 @@ class DirectoryTarget:
     async def hold(self, path: str, *, held: bool) -> None:  # noqa: ARG002 - neither can be done
         raise _no_lock(path)
 
-    async def _paths(self, folder: str, after: str, done: str) -> list[str]:
-        """Returns the folder's next entries behind `done`. Those of folders end with a slash."""
+    async def _list_paths(self, folder: str, after: str, done: str) -> list[str]:
+        """Returns the folder's next entries after `done`. Those of folders end with a slash."""
 
-        def wanted(path: str) -> bool:
+        def is_wanted(path: str) -> bool:
             leads_on = path > after or (path.endswith("/") and after.startswith(path))
             return leads_on and path > done and path != "lost+found/"
 
         def scan(directory: Path) -> list[str]:
             try:
                 with os.scandir(directory) as entries:
-                    paths = (folder + one.name + "/" * one.is_dir(follow_symlinks=False) for one in entries)
-                    return heapq.nsmallest(NAMES_AT_ONCE, filter(wanted, paths))
+                    paths = (folder + entry.name + "/" * entry.is_dir(follow_symlinks=False) for entry in entries)
+                    return heapq.nsmallest(NAMES_AT_ONCE, filter(is_wanted, paths))
             except FileNotFoundError:
                 return []
 
         return await self._call("listing", folder, scan)
 
-    async def _described(self, folder: str, paths: list[str]) -> list[StoredFile]:
+    async def _stat_files(self, folder: str, paths: list[str]) -> list[StoredFile]:
         def describe(_: Path) -> list[StoredFile]:
-            found = []
+            files = []
             for path in paths:
                 with suppress(FileNotFoundError):
                     facts = (self.root / path).stat()
-                    found.append(StoredFile(path=path, size=facts.st_size, modified_unix_ms=int(facts.st_mtime * 1000)))
-            return found
+                    files.append(StoredFile(path=path, size=facts.st_size, modified_unix_ms=int(facts.st_mtime * 1000)))
+            return files
 
         return await self._call("listing", folder, describe)
 
@@ -159,8 +159,8 @@ def _no_lock(path: str) -> InvalidArgument:
 
 
 def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
-    _make(partial)
-    _make(file.parent)
+    _make_directory(partial)
+    _make_directory(file.parent)
     draft, created = partial / secrets.token_hex(16), False
     try:
         with draft.open("xb") as stream:
@@ -190,18 +190,18 @@ def _write_in_steps(stream: BinaryIO, pieces: Sequence[bytes]) -> None:
     now = SystemClock().monotonic
     unsynced, is_fast, began = 0, False, now()
     for piece in pieces:
-        for at in range(0, len(piece), STEP_BYTES):
+        for offset in range(0, len(piece), STEP_BYTES):
             if unsynced >= STEP_BYTES and not is_fast:
                 stream.flush()
                 os.fsync(stream.fileno())
                 unsynced, is_fast, began = 0, now() - began < FAST_STEP_SECONDS, now()
-            unsynced += stream.write(memoryview(piece)[at : at + STEP_BYTES])
+            unsynced += stream.write(memoryview(piece)[offset : offset + STEP_BYTES])
             note_progress()
 
 
-def _make(directory: Path) -> None:
+def _make_directory(directory: Path) -> None:
     if not portable.is_dir(directory):
-        _make(directory.parent)
+        _make_directory(directory.parent)
         directory.mkdir(exist_ok=True)
         _sync(directory.parent)
 

@@ -41,19 +41,19 @@ async def open_target(location: str) -> AsyncIterator[Target]:
 
 
 def of_this_host() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
-    """Returns the profile, the server and the authority that the AWS settings of this machine name."""
-    said = os.environ.get
-    profile = "" if keys_in_environment(os.environ) else said("AWS_PROFILE") or DEFAULT_PROFILE
+    """Returns the profile, server address and CA context from this machine's AWS configuration."""
+    getenv = os.environ.get
+    profile = "" if keys_in_environment(os.environ) else getenv("AWS_PROFILE") or DEFAULT_PROFILE
     try:
         keys = host_keys(profile)
         authority = (
-            client_context(read_keys(Path(bundle), required=True)) if (bundle := said("AWS_CA_BUNDLE")) else None
+            client_context(read_keys(Path(bundle), required=True)) if (bundle := getenv("AWS_CA_BUNDLE")) else None
         )
     except NotFound as error:
         hint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
         raise Unauthenticated("remote.no_keys", f"no S3 credentials found: {error.message}", hint=hint) from error
     except OSError as error:
         raise InvalidArgument("remote.certificate", f"cannot read AWS_CA_BUNDLE: {error.strerror}") from error
-    endpoint = said("AWS_ENDPOINT_URL_S3") or said("AWS_ENDPOINT_URL") or keys.endpoint
-    region = said("AWS_REGION") or said("AWS_DEFAULT_REGION") or keys.region or AWS_REGION
+    endpoint = getenv("AWS_ENDPOINT_URL_S3") or getenv("AWS_ENDPOINT_URL") or keys.endpoint
+    region = getenv("AWS_REGION") or getenv("AWS_DEFAULT_REGION") or keys.region or AWS_REGION
     return profile, ServerAddress(endpoint=endpoint and check_endpoint(endpoint), region=region), authority
