@@ -75,9 +75,9 @@ class LockKind:
     async def verify(self, job: RunningJob) -> None:
         """Reports the result. The target has already confirmed each file."""
         number = int(job.arguments["backup"][1:])
-        record = await target_locks(self._dr, job.arguments["repo"]).find(str(number))
+        lock = await target_locks(self._dr, job.arguments["repo"]).find(str(number))
         job.conclude(
-            f"The target has a legal hold on {counted(record.value.files, 'file') if record else 'no files'} for b{number}."
+            f"The target has a legal hold on {counted(lock.value.files, 'file') if lock else 'no files'} for b{number}."
         )
 
     async def cancelled(self, job: RunningJob) -> None:

@@ -80,7 +80,7 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
 async def maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
     """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
     last = {record.name: record.value async for record in verify_results(dr, repo.name).each()}
-    found = []
+    statuses = []
     for work in WORKS:
         record, verdict, overdue = await schedules(dr).find(schedule_name(repo.name, work)), last.get(work), False
         if record is not None:
@@ -96,5 +96,7 @@ async def maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[Maintenanc
             rules = [policy.value.retention async for policy in policies(dr).each() if policy.value.repo == repo.name]
             overdue = not all(rule.keeps_all for rule in rules)
         schedule = record.value if record else None
-        found.append(MaintenanceStatus(repo=repo.name, work=work, schedule=schedule, verdict=verdict, overdue=overdue))
-    return found
+        statuses.append(
+            MaintenanceStatus(repo=repo.name, work=work, schedule=schedule, verdict=verdict, overdue=overdue)
+        )
+    return statuses

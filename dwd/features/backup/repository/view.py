@@ -24,9 +24,9 @@ EVERYTHING = Scope()
 
 
 class View:
-    """Answers for one state, to several tasks at once. `Reader` makes it. Nothing has to be closed.
+    """A read-only snapshot that `Reader` creates. It is safe for concurrent tasks and needs no closing.
 
-    `control_paths` are the file of control at the stamp, and the next one that was archived, if there is one.
+    `control_paths` holds the control state's file at the stamp, then the next archived one, if any.
     """
 
     def __init__(
@@ -51,17 +51,17 @@ class View:
         self._learning = asyncio.Lock()
 
     async def control(self) -> bytes:
-        """Returns the newest control that was saved at or before the stamp."""
+        """Returns the newest control state saved at or before the stamp."""
         return await self._repository.load(self._control_paths[0])
 
     async def next_control(self) -> bytes | None:
-        """Returns the first control archived after the stamp. It knows the buckets that were made just before."""
+        """Returns the first control state archived after the stamp, which includes buckets created just before it."""
         return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
 
     async def versions(
         self, scope: Scope = EVERYTHING, *, after: VersionName | None = None
     ) -> AsyncIterator[SavedVersion]:
-        """Yields the versions in a scope in the order of their names, beginning behind `after`."""
+        """Yields the versions in a scope in the order of their names, beginning after `after`."""
         start = sort_prefix(scope.bucket, scope.prefix) if scope.bucket else b""
         async for batch in self._batches(max(start, b"" if after is None else sort_key(after)), start + END):
             for version in batch:
@@ -86,22 +86,22 @@ class View:
         """Returns the bytes of a block as the cluster stored them, from any pack that has them whole."""
         index = self._repository.index
         failed: dict[str, DwError] = {}
-        if (data := await self._from_known(block, failed)) is not None:
+        if (data := await self._read_indexed(block, failed)) is not None:
             return data
         unreadable: list[DwError] = []
         nearby = {pack for page in self._pages if page.path in self._kept for pack in page.packs}
         for packs in (nearby, self._packs):
             async with self._learning:
                 unreadable += await index.learn(packs)
-            if (data := await self._from_known(block, failed)) is not None:
+            if (data := await self._read_indexed(block, failed)) is not None:
                 return data
         await index.refresh()
-        if (data := await self._from_known(block, failed)) is not None:
+        if (data := await self._read_indexed(block, failed)) is not None:
             return data
         nowhere = damaged(self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack")
         raise next(iter([*failed.values(), *unreadable]), nowhere)
 
-    async def _from_known(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
+    async def _read_indexed(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
         for place in await self._repository.index.find([block.blob]):
             if place.pack not in failed:
                 try:
@@ -118,13 +118,13 @@ class View:
         return data
 
     async def _batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:
-        at = bisect_right(self._pages, after, key=lambda page: page.last)
+        index = bisect_right(self._pages, after, key=lambda page: page.last)
         while after < last:
-            page = self._pages[at] if at < len(self._pages) and self._pages[at].first <= last else None
+            page = self._pages[index] if index < len(self._pages) and self._pages[index].first <= last else None
             rows, end = ([], last) if page is None else (await self._rows(page), min(last, page.last))
             async for batch in merged(rows, self._changes, after, end):
-                yield await asyncio.to_thread(_decoded, batch)
-            after, at = end, at + 1
+                yield await asyncio.to_thread(_decode_rows, batch)
+            after, index = end, index + 1
 
     async def _rows(self, page: Page) -> list[Row]:
         rows = self._kept[page.path] = self._kept.pop(page.path, []) or await self._repository.rows(page.path)
@@ -133,5 +133,5 @@ class View:
         return rows
 
 
-def _decoded(rows: list[Row]) -> list[SavedVersion]:
+def _decode_rows(rows: list[Row]) -> list[SavedVersion]:
     return [decode_row(*row) for row in rows]

@@ -115,7 +115,9 @@ class Writer:
             scope=scope,
             hold=hold,
             cut=cut,
-            positions=tuple(ShardPosition(shard=shard, position=at) for shard, at in sorted(positions.items())),
+            positions=tuple(
+                ShardPosition(shard=shard, position=position) for shard, position in sorted(positions.items())
+            ),
             tree=tree,
             control=await self.store("control", control),
             versions=sum(page.versions for page in state.pages),
@@ -137,7 +139,7 @@ class Writer:
         if segment.last < segment.after or (changes and segment.last == segment.after):
             raise InvalidArgument("repository.bad_segment", f"the positions in {segment.path} are not increasing")
         await self.blobs.flush()
-        packs = await self.blobs.packs_of(_blobs_of(one.after for one in changes if one.after is not None))
+        packs = await self.blobs.packs_of(_blobs_of(change.after for change in changes if change.after is not None))
         control = self._controls.get((segment.policy, segment.hold), Stamp(0))
         plain = await asyncio.to_thread(encode_segment, packs, control, changes)
         if announce and len(packs) > ANNOUNCED_PACKS_MAX:
@@ -149,14 +151,14 @@ class Writer:
             if not await self.blobs.is_usable(pack):
                 raise Busy("repository.pruned_meanwhile", f"{pack} was pruned in the meantime", hint="try again")
         await self._store_at(segment.path, plain)
-        await self._retain([segment.path, *packs], max([segment.watermark, *(one.stamp for one in changes)]))
+        await self._retain([segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)]))
 
     async def ship_control(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
-        """Archives control as it is from `stamp` on. This writer's next segments name it, so that its loss shows."""
+        """Archives the control state as of `stamp`. Later segments reference it, so that its loss is detected."""
         previous = Stamp(0)
         async for file in self.repository.target.files(control_folder(policy, hold)):
-            if isinstance(found := archived_at(file.path), ControlEntry) and found.stamp < stamp:
-                previous = found.stamp
+            if isinstance(entry := archived_at(file.path), ControlEntry) and entry.stamp < stamp:
+                previous = entry.stamp
         path = ControlEntry(policy=policy, hold=hold, stamp=stamp, previous=previous).path
         await self._check_still_owner()
         await self._store_at(path, control)
@@ -213,29 +215,29 @@ class Draft:
         self._changes = Spool(self._repository.scratch)
 
     async def add(self, versions: Sequence[SavedVersion]) -> None:
-        """Takes versions of a scan. Any change in the same `save` wins over them."""
-        await self._changes.put((0, (sort_key(one.name), encode_row(one))) for one in versions)
+        """Adds scanned versions. Any change in the same `save` overrides them."""
+        await self._changes.put((0, (sort_key(version.name), encode_row(version))) for version in versions)
 
     async def apply(self, changes: Sequence[SavedChange]) -> None:
-        """Takes changes. Those of one version must come in the order of the history."""
-        await self._changes.put((one.stamp, (sort_key(one.name), encode_row(one.after))) for one in changes)
+        """Adds changes. Changes to the same version must arrive in changelog order."""
+        await self._changes.put((change.stamp, (sort_key(change.name), encode_row(change.after))) for change in changes)
 
     async def apply_rows(self, rows: Sequence[tuple[Stamp, Row]]) -> None:
-        """Takes changes as a segment holds them."""
+        """Adds changes that are already encoded as a segment's rows."""
         await self._changes.put(rows)
 
     async def save(self) -> str:
-        """Makes the writer's blobs and all that was taken durable. Returns the path of the new tree."""
+        """Persists the writer's blobs and all pending changes, and returns the new tree's path."""
         await self._writer.blobs.flush()
         if not self._tree or await self._changes.next_key(b"") != END:
             old = await self._repository.tree(self._tree)
             self._writer.blobs.prefer(old.packs)
-            pages = await self._rewritten(old.pages)
+            pages = await self._rewrite_pages(old.pages)
             self._tree = await self._writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
             self._changes = Spool(self._repository.scratch)
         return self._tree
 
-    async def _rewritten(self, old: Sequence[Page]) -> list[Page]:
+    async def _rewrite_pages(self, old: Sequence[Page]) -> list[Page]:
         pages: list[Page] = []
         rest: list[Row] = []
         waiting: list[Sequence[Row]] = []
@@ -250,15 +252,15 @@ class Draft:
                     closed, rest = await asyncio.to_thread(cut_pages, rest + batch, self._page_bytes)
                     waiting += closed
                     if len(waiting) >= CALLS_AT_ONCE:
-                        pages += await self._all_written(waiting)
+                        pages += await self._write_pages(waiting)
                         waiting = []
                 changed = await self._changes.next_key(last)
             after = last
-        pages = sorted(pages + await self._all_written(waiting), key=lambda page: page.first)
+        pages = sorted(pages + await self._write_pages(waiting), key=lambda page: page.first)
         return [*pages, await self._written(rest, closed=False)] if rest else pages
 
-    async def _all_written(self, waiting: list[Sequence[Row]]) -> list[Page]:
-        """Writes closed pages side by side, so that they share the wait for the target."""
+    async def _write_pages(self, waiting: list[Sequence[Row]]) -> list[Page]:
+        """Writes complete pages concurrently, to hide the target's latency."""
         pages = []
 
         async def write(rows: Sequence[Row]) -> None:
@@ -268,12 +270,12 @@ class Draft:
         return pages
 
     async def _written(self, rows: Sequence[Row], *, closed: bool) -> Page:
-        page, blobs, plain = await asyncio.to_thread(_described, rows, closed=closed)
+        page, blobs, plain = await asyncio.to_thread(_build_page, rows, closed=closed)
         held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)
         return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()), path=path)
 
 
-def _described(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], bytes]:
+def _build_page(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], bytes]:
     versions = [decode_row(*row) for row in rows]
     page = Page(
         path="",
@@ -281,10 +283,10 @@ def _described(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], 
         last=rows[-1][0],
         closed=closed,
         versions=len(rows),
-        object_bytes=sum(one.content.size for one in versions),
+        object_bytes=sum(version.content.size for version in versions),
         content_root=content_root(versions),
         packs=(),
-        unsaved=sum(one.unsaved for one in versions),
+        unsaved=sum(version.unsaved for version in versions),
     )
     return page, _blobs_of(versions), encode_page(rows)
 

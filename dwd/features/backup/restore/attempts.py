@@ -30,15 +30,15 @@ KIND = ATTEMPT_KIND
 VERSION = 19
 KEPT_DAYS = 7
 SETTLE_MS = 60_000
-"""By so long after its job has ended, nobody opens a tracker any more."""
+"""The time after a job's end by which nothing can still open its tracker."""
 RESTORES_MAX = 8
 DELETIONS_MAX = 100_000
-"""A shard keeps so many deletions for each of so many restores that no job is working on."""
+"""The most deletions that a shard tracks for each idle restore."""
 
 
 @frozen
 class Attempt:
-    """It is recorded before its tracker opens, and removed after that has closed."""
+    """One attempt at a restore. It is recorded before its tracker opens, and removed after that closes."""
 
     job: JobId
     arguments: Mapping[str, str]
@@ -56,7 +56,7 @@ def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
 
 
 async def begin(dr: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
-    """Has the shards note what clients change from now on. It can be repeated. Raises as `unfinished` does."""
+    """Starts tracking client changes in the shards. It is idempotent, and raises as `unfinished` does."""
     spec, trackers = parse_spec(arguments), [job]
     if dr.meta.version(CONTROL_GROUP) >= VERSION:
         created = (await dr.jobs.get(job, deadline=dr.deadline())).created
@@ -73,15 +73,15 @@ async def like(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None)
     """Returns the attempts at the same restore whose jobs are over, oldest first."""
     if dr.meta.version(CONTROL_GROUP) < VERSION:
         return []
-    earlier = [kept.value async for kept in _attempts(dr).each() if not before or kept.value.job < before]
-    return [one for one in earlier if _is_over(dr, one) and parse_spec(one.arguments).is_like(spec)]
+    earlier = [record.value async for record in _attempts(dr).each() if not before or record.value.job < before]
+    return [attempt for attempt in earlier if _is_over(dr, attempt) and parse_spec(attempt.arguments).is_like(spec)]
 
 
 async def unfinished(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> Earlier:
-    """Returns the failed or cancelled attempts that a restore goes on from. Raises SafetyRefused restore.untracked."""
-    found = Earlier()
+    """Returns the failed or canceled attempts that a restore resumes. Raises SafetyRefused restore.untracked."""
+    earlier = Earlier()
     for attempt in () if spec.fresh else await like(dr, spec, before=before):
-        row, asked = dr.meta.view.job(attempt.job), parse_spec(attempt.arguments)
+        row, attempt_spec = dr.meta.view.job(attempt.job), parse_spec(attempt.arguments)
         record = await restorations(dr).find(numbered(attempt.job))
         if record and record.value.ended_unix_ms:
             continue
@@ -90,39 +90,39 @@ async def unfinished(dr: DrContext, spec: RestoreSpec, *, before: JobId | None =
             raise SafetyRefused(
                 "restore.untracked", message, hint="pass --fresh, which also restores the deleted objects"
             )
-        found = replace(found, tracker=found.tracker or attempt.tracker)
-        found = replace(found, jobs=(*found.jobs, attempt.job), started=found.started or attempt.created)
-        found = replace(found, ran=(*found.ran, (attempt.created, row.updated if row else attempt.created)))
+        earlier = replace(earlier, tracker=earlier.tracker or attempt.tracker)
+        earlier = replace(earlier, jobs=(*earlier.jobs, attempt.job), started=earlier.started or attempt.created)
+        earlier = replace(earlier, ran=(*earlier.ran, (attempt.created, row.updated if row else attempt.created)))
         if record and record.value.settled:
-            settled = max(found.settled, record.value.recovered)
-            found = replace(found, settled=settled, accounts=found.accounts or asked.accounts)
-    return found
+            settled = max(earlier.settled, record.value.recovered)
+            earlier = replace(earlier, settled=settled, accounts=earlier.accounts or attempt_spec.accounts)
+    return earlier
 
 
 def outstanding(dr: DrContext) -> list[Attempt]:
-    """Returns the last attempt at each restore that runs or ended unfinished, by this node's copy of control."""
+    """Returns the last attempt at each running or unfinished restore, from this node's control state."""
     view = dr.meta.view
-    known = {kept.value.job: kept.value for kept in _attempts(dr).known(view)} if view.has_records(KIND) else {}
+    known = {entry.value.job: entry.value for entry in _attempts(dr).known(view)} if view.has_records(KIND) else {}
     for row in view.live_jobs():
         if row.kind == JOB_KIND and row.job not in known:
-            arguments = {one.name: one.value for one in row.arguments}
+            arguments = {argument.name: argument.value for argument in row.arguments}
             known[row.job] = Attempt(job=row.job, arguments=arguments, created=row.created, tracker=row.job)
-    last = {one.tracker: one for one in known.values()}.values()
-    return [one for one in last if (job := view.job(one.job)) is None or job.state is not JobState.DONE]
+    last = {attempt.tracker: attempt for attempt in known.values()}.values()
+    return [attempt for attempt in last if (job := view.job(attempt.job)) is None or job.state is not JobState.DONE]
 
 
 async def end(dr: DrContext, job: JobId) -> None:
     """Forgets the attempt of a job, if it made one. The last attempt at a restore closes the shared tracker."""
-    known = {kept.value.job: kept.value async for kept in _attempts(dr).each()}
+    known = {record.value.job: record.value async for record in _attempts(dr).each()}
     if attempt := known.pop(job, None):
-        for tracker in sorted({job, attempt.tracker} - {one.tracker for one in known.values()}):
+        for tracker in sorted({job, attempt.tracker} - {remaining.tracker for remaining in known.values()}):
             await _close(dr, attempt, tracker)
         await _attempts(dr).remove(numbered(job))
 
 
 async def end_all(dr: DrContext) -> None:
-    """Closes every tracker, for releases before VERSION would keep them for ever."""
-    for job in [kept.value.job async for kept in _attempts(dr).each()]:
+    """Closes every tracker, because releases before VERSION would keep them forever."""
+    for job in [record.value.job async for record in _attempts(dr).each()]:
         await end(dr, job)
 
 
@@ -140,18 +140,18 @@ class AttemptSweeper:
         if not dr.meta.leads(CONTROL_GROUP) or not dr.meta.view.has_records(KIND):
             return Progress.IDLE
         restores: dict[JobId, list[Attempt]] = {}
-        for kept in [kept async for kept in _attempts(dr).each()]:
-            if not (attempt := kept.value).swept and _is_over(dr, attempt):
+        for record in [record async for record in _attempts(dr).each()]:
+            if not (attempt := record.value).swept and _is_over(dr, attempt):
                 await _close(dr, attempt, attempt.job)
-                await _attempts(dr).put(kept.name, attempt := replace(attempt, swept=True), expected=kept.revision)
+                await _attempts(dr).put(record.name, attempt := replace(attempt, swept=True), expected=record.revision)
             restores.setdefault(attempt.tracker, []).append(attempt)
-        idle = [same for same in restores.values() if all(one.swept for one in same)]
-        for rank, same in enumerate(sorted(idle, key=lambda same: -same[-1].job)):
-            await self._bound(same[0], rank)
-            await self._expire(same)
+        idle = [attempts for attempts in restores.values() if all(member.swept for member in attempts)]
+        for rank, attempts in enumerate(sorted(idle, key=lambda attempts: -attempts[-1].job)):
+            await self._enforce_limits(attempts[0], rank)
+            await self._expire(attempts)
         return Progress.IDLE
 
-    async def _bound(self, first: Attempt, newer: int) -> None:
+    async def _enforce_limits(self, first: Attempt, newer: int) -> None:
         """Closes the tracker of a restore that is past a limit. `newer` counts the unfinished restores after it."""
         dr = self._dr
         if not first.untracked:
@@ -173,7 +173,7 @@ class AttemptSweeper:
         return False
 
     async def _expire(self, same: Sequence[Attempt]) -> None:
-        """Ends the first attempt last, because it says since when the changes of clients count."""
+        """Ends expired attempts. The first goes last, because it records when the tracking of changes began."""
         dr = self._dr
         for attempt in (*same[1:], same[0]):
             row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(numbered(attempt.job))

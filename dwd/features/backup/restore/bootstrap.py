@@ -27,7 +27,10 @@ ORIGIN = "origin"
 
 @frozen
 class BootstrapSpec:
-    """`secret` opens the repository. The restore waits for this many `nodes`, which decide which profiles fit."""
+    """Describes the initial restore. `secret` is the repository's key.
+
+    The restore waits for `nodes` nodes, because their number determines which profiles fit.
+    """
 
     location: str
     secret: bytes = field(repr=False)
@@ -52,12 +55,12 @@ class BootstrapWorker:
 
     async def work(self) -> Progress:
         dr, spec = self._dr, self._spec
-        if spec is None or (self._announced and self._nodes() < spec.nodes):
+        if spec is None or (self._announced and self._count_nodes() < spec.nodes):
             return Progress.IDLE
         # A node that stopped before `begun` must not restore again what clients have deleted since.
         if not (await dr.jobs.page(over=True, kind=KIND, limit=1, deadline=dr.deadline())).jobs:
             if not self._announced:
-                await pendings(dr).put(ORIGIN, Pending(nodes=spec.nodes, command=_command(spec.arguments)))
+                await pendings(dr).put(ORIGIN, Pending(nodes=spec.nodes, command=_format_command(spec.arguments)))
                 self._announced = True
                 return Progress.IDLE
             if spec.remote is not None:
@@ -66,21 +69,21 @@ class BootstrapWorker:
             await repos(dr).put(ORIGIN, repo, secret=spec.secret)
             job, _ = await dr.jobs.start(KIND, spec.arguments, asked_by="init", deadline=dr.deadline(PLAN_SECONDS))
             _log.info("started restoring the cluster from a backup", job=job_name(job), location=spec.location)
-        if kept := await pendings(dr).find(ORIGIN):  # a short restore has removed it already
-            await pendings(dr).put(ORIGIN, replace(kept.value, begun=True), expected=kept.revision)
+        if record := await pendings(dr).find(ORIGIN):  # a short restore has removed it already
+            await pendings(dr).put(ORIGIN, replace(record.value, begun=True), expected=record.revision)
         self._begun()
         self._spec = None
         return Progress.IDLE
 
-    def _nodes(self) -> int:
+    def _count_nodes(self) -> int:
         topology = self._dr.meta.view.topology_or_none()
         if topology is None or topology.layout is None:
             return 0
         return len({device.node for device in decode_layout(topology.layout.layout).devices})
 
 
-def _command(arguments: Mapping[str, str]) -> str:
+def _format_command(arguments: Mapping[str, str]) -> str:
     """Returns the command line that asks for the same restore."""
-    named = (one for one in arguments.items() if one[0] != "repo")
+    named = (pair for pair in arguments.items() if pair[0] != "repo")
     options = (f"--{name}" if value == "true" else f"--{name} {value}" for name, value in named)
     return " ".join(("dwctl restore", ORIGIN, *options))

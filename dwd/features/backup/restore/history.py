@@ -1,4 +1,4 @@
-"""The record of each restore: the instant that it brings back, and in the end its proof."""
+"""Records each restore's recovery point and verification result."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ class Proof:
     """Accounts for every chosen version. The two roots are equal exactly when all of them are `proven`."""
 
     proven: int = 0
-    """The cluster has them, and their rows and bytes were read back."""
+    """Versions whose metadata and data were read back from the cluster."""
     proven_bytes: int = 0
     spared: int = 0
-    """Clients wrote, edited or deleted them during the restore."""
+    """Versions that clients wrote, edited or deleted during the restore."""
     kept: int = 0
-    """Something else was in their place before the restore, and stays."""
+    """Versions skipped because something else already existed in their place."""
     left_out: int = 0
-    """They are conflict records."""
+    """Skipped conflict records."""
     unsaved: int = 0
-    """The backup lacks their bytes. `unsaved_names` are the first few."""
+    """Versions whose data the backup lacks. `unsaved_names` lists the first few."""
     unsaved_names: tuple[str, ...] = ()
     repaired: int = 0
-    """They were there but unreadable, and got their bytes again. Each also counts as proven or kept."""
+    """Existing unreadable versions whose data was rewritten. Each also counts as proven or kept."""
     saved_root: str = EMPTY_ROOT
     restored_root: str = EMPTY_ROOT
 
@@ -42,10 +42,10 @@ class Earlier:
 
     jobs: tuple[JobId, ...] = ()
     tracker: JobId | None = None
-    """It has the deletions since the first of them."""
+    """The tracker of client deletions since the first attempt."""
     started: Stamp | None = None
     settled: int = 0
-    """They made all saved buckets up to this stamp. One of those that is missing was deleted since."""
+    """The attempts created all saved buckets up to this stamp, so a missing one has since been deleted."""
     accounts: bool = False
     """They brought the accounts back too."""
     ran: tuple[tuple[Stamp, Stamp], ...] = ()
@@ -54,7 +54,7 @@ class Earlier:
 
 @frozen
 class Restoration:
-    """`recovered` is the instant whose state comes back. `notes` tell what differs from the saved settings."""
+    """A restore's record. `recovered` is its recovery point, and `notes` list deviations from the saved settings."""
 
     job: JobId
     repo: str
@@ -74,7 +74,7 @@ class Restoration:
     taken_over: str = ""
     """The result of the take-over that followed."""
     deleted_locked: int = 0
-    """So many of the spared versions are gone, though the lock that was saved with them has not ended."""
+    """The number of versions deleted during the restore although their saved lock has not expired."""
     earlier: Earlier = field(default_factory=Earlier)
 
 
@@ -84,12 +84,12 @@ def restorations(dr: DrContext) -> Records[Restoration]:
 
 
 async def record_of(dr: DrContext, job: JobId) -> Restoration:
-    """Raises NotFound unless the job is a restore that has chosen its instant."""
-    kept = await restorations(dr).find(numbered(job))
-    if kept is None:
+    """Returns a restore's record. Raises NotFound until the job has chosen its recovery point."""
+    record = await restorations(dr).find(numbered(job))
+    if record is None:
         message = f"no restore record found for job {job_name(job)}"
         raise NotFound("restore.no_record", message, hint="run `dwctl job list --all`")
-    return kept.value
+    return record.value
 
 
 async def trim(dr: DrContext) -> None:

@@ -1,8 +1,8 @@
-"""Instant restore: what a running restore has not placed yet is read from the repository.
+"""Serves reads from the repository for versions that a running restore has not yet written.
 
-Locks are looked up there too, also where nothing is lent, and after a restore has ended unfinished.
+Object locks are looked up there too, even without read-through and after a restore has ended unfinished.
 
-Invariant: a version is lent only while its shard would still place it. So what a client deleted never comes back.
+Invariant: a version is served only while its shard would still accept it, so deleted versions never reappear.
 """
 
 from __future__ import annotations
@@ -65,38 +65,38 @@ class InstantRestores:
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
         for job, spec in self._running:
-            lends = (spec.instant or row.created > job.created) and spec.versions in {
+            reads_through = (spec.instant or row.created > job.created) and spec.versions in {
                 VersionChoice.ALL,
                 VersionChoice.LATEST,
             }
-            if not lends or not spec.target.covers(row.name, key):
+            if not reads_through or not spec.target.covers(row.name, key):
                 continue
             own = await self._dr.meta.read(HeadObject(bucket=row.name, key=key, version=version), deadline=deadline)
             if own.object and (row.versioning is Versioning.OFF or version not in {CURRENT, LATEST}):
                 return None
-            async with _in_time(self._dr, deadline):
+            async with _as_retryable(self._dr, deadline):
                 source = await self.sources.of(job.job, _arguments(job))
-                if item := await _awaited(source, row, key, version, settled=job.step_name == OBJECTS):
-                    return _SavedLoan(source, row, item, self.sources.budget, deadline)
+                if item := await _find_pending_item(source, row, key, version, settled=job.step_name == OBJECTS):
+                    return _BackupSource(source, row, item, self.sources.budget, deadline)
         return None
 
     async def cover(self, row: BucketRow, key: str) -> bool:
-        return any(spec.target.covers(row.name, key) for _, spec in self._into(row))
+        return any(spec.target.covers(row.name, key) for _, spec in self._find_restores_into(row))
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
         sought = (SoughtVersion(slot=Slot(key=key, name=version)),)
-        for attempt, spec in self._into(row):
+        for attempt, spec in self._find_restores_into(row):
             if not spec.target.covers(row.name, key):
                 continue
             query = InspectVersions(job=attempt.tracker, bucket=row.name, sought=sought)
-            (there,) = (await self._dr.meta.read_key(row.name, key, query, deadline=deadline)).found
-            if there.content is None and not there.touched:
+            (existing,) = (await self._dr.meta.read_key(row.name, key, query, deadline=deadline)).found
+            if existing.content is None and not existing.touched:
                 bucket, saved_key = spec.origin_of(row.name, key)
                 name = VersionName(bucket=bucket, key=saved_key, version=version)
-                saved = await self._next(attempt, replace(name, version=version - 1), deadline)
+                saved = await self._find_next_version(attempt, replace(name, version=version - 1), deadline)
                 if saved and saved.name == name:
                     return remote_row(row.name, key, version, replace(saved.content, sealing=b""))  # no bare data key
-                async with _in_time(self._dr, deadline, _locks_unknown(attempt)):
+                async with _as_retryable(self._dr, deadline, _locks_unknown(attempt)):
                     view = await self.sources.state(attempt.job, attempt.arguments)
                 if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
@@ -105,21 +105,21 @@ class InstantRestores:
         return None
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
-        for attempt, spec in self._into(row):
+        for attempt, spec in self._find_restores_into(row):
             start = VersionName(bucket=spec.scope.bucket or row.name, key=spec.scope.prefix, version=0)
-            if await self._next(attempt, start, deadline):
+            if await self._find_next_version(attempt, start, deadline):
                 return True
         return False
 
-    def _into(self, row: BucketRow) -> Iterator[tuple[Attempt, RestoreSpec]]:
+    def _find_restores_into(self, row: BucketRow) -> Iterator[tuple[Attempt, RestoreSpec]]:
         for attempt in outstanding(self._dr):
             spec = parse_spec(attempt.arguments)
             if spec.target.bucket in {"", row.name} and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}:
                 yield attempt, spec
 
-    async def _next(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
-        """Returns the first saved version behind a name, among the keys that begin with its key."""
-        async with _in_time(self._dr, deadline, _locks_unknown(attempt)):
+    async def _find_next_version(self, attempt: Attempt, after: VersionName, deadline: float) -> SavedVersion | None:
+        """Returns the first saved version after a name, among the keys that begin with its key."""
+        async with _as_retryable(self._dr, deadline, _locks_unknown(attempt)):
             view = await self.sources.state(attempt.job, attempt.arguments)
             try:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
@@ -130,7 +130,7 @@ class InstantRestores:
                 raise
 
 
-class _SavedLoan:
+class _BackupSource:
     """Implements `RemoteSource`."""
 
     def __init__(self, source: Source, row: BucketRow, item: Item, budget: ByteBudget, deadline: float) -> None:
@@ -158,7 +158,7 @@ class _SavedLoan:
                 return
             deadline = dr.deadline(STEP_SECONDS)
             async with dr.objects.budgets.held.budget.holding(size, deadline=deadline, line=self):
-                async with _in_time(dr, deadline):
+                async with _as_retryable(dr, deadline):
                     piece = await fetch(self._source, block)
                 plain = await asyncio.to_thread(
                     payload_codec.opened, piece, unsealer, within=block.within, salt=block.salt
@@ -167,7 +167,7 @@ class _SavedLoan:
                 yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
 
     async def bring(self) -> None:
-        async with _in_time(self._source.dr, self._deadline):
+        async with _as_retryable(self._source.dr, self._deadline):
             writer = VersionWriter(self._source, self._row, self._propose, self._budget)
             async for first in leading(self._source, [self._item]):
                 await writer.fill([fitted(first, self._row, self._source.spec.versions)])
@@ -179,11 +179,11 @@ class _SavedLoan:
         )
 
 
-async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
+async def _find_pending_item(source: Source, row: BucketRow, key: str, version: int, *, settled: bool) -> Item | None:
     """Returns the saved version that would answer the request once the restore is over, unless it is here."""
     bucket, saved_key = source.spec.origin_of(row.name, key)
 
-    async def lendable() -> AsyncIterator[list[Item]]:
+    async def servable() -> AsyncIterator[list[Item]]:
         async for batch in chosen(source, bucket, saved_key):
             if not settled:  # the bucket may still lack its rules on access
                 raise _not_yet()
@@ -191,15 +191,15 @@ async def _awaited(source: Source, row: BucketRow, key: str, version: int, *, se
                 return
             yield [fitted(item, row, source.spec.versions) for item in batch if not item.left_out]
 
-    item = await awaited(source, lendable(), version)
+    item = await awaited(source, servable(), version)
     if item and item.saved.unsaved:
         raise _not_yet()
     return item
 
 
 @asynccontextmanager
-async def _in_time(dr: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
-    """Tells a client to try again, whatever went wrong: a file that the repository lacks is no missing key."""
+async def _as_retryable(dr: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
+    """Turns timeouts and failures into Unavailable, so that a missing repository file is not a missing key."""
     try:
         async with limit_silence(STEP_SECONDS, first_seconds=deadline - dr.clock.monotonic()):
             yield
@@ -212,7 +212,7 @@ async def _in_time(dr: DrContext, deadline: float, unreadable: Unavailable | Non
 
 
 def _locks_unknown(attempt: Attempt) -> Unavailable:
-    """S3 clients show only the message, so that names the way out."""
+    """Builds the error for unknown locks. The remedy is in the message, because S3 clients show no hint."""
     return Unavailable(
         "restore.locks_unknown",
         (
@@ -229,4 +229,4 @@ def _not_yet() -> Unavailable:
 
 
 def _arguments(job: JobRow) -> dict[str, str]:
-    return {one.name: one.value for one in job.arguments}
+    return {argument.name: argument.value for argument in job.arguments}

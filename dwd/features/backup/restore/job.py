@@ -65,9 +65,7 @@ class _Cursor:
 
 
 class RestoreKind:
-    """Takes the arguments of `dwd.features.backup.restore.core.spec`. What was restored stays when the job is cancelled
-    or fails.
-    """
+    """The restore job, whose arguments `parse_spec` reads. Restored data stays if it fails or is canceled."""
 
     name = KIND
 
@@ -115,7 +113,7 @@ class RestoreKind:
     async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
         earlier = await attempts.unfinished(self._dr, spec)
         plan = await plan_restore(Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
-        return replace(plan, estimates=(*plan.estimates, *await self._losses(spec)))
+        return replace(plan, estimates=(*plan.estimates, *await self._find_losses(spec)))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Implements `Queued`: what clients delete while the job waits for a runner stays deleted too."""
@@ -156,7 +154,7 @@ class RestoreKind:
             )
         for attempt in (*record.earlier.jobs, job.id):
             await attempts.end(self._dr, attempt)
-        await self._keep(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
+        await self._save_record(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
         await history.trim(self._dr)
         if proof.unsaved:
             unsaved = counted(proof.unsaved, "version that was", "versions that were", commas=True)
@@ -188,7 +186,7 @@ class RestoreKind:
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
-        """The tracker of deletions stays open, for whoever starts the restore again."""
+        """Closes the job's own tracker. The shared deletion tracker stays open for the next attempt."""
         self._sources.forget(job.id)
         for group in attempts.shards_of(self._dr, parse_spec(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
@@ -203,7 +201,7 @@ class RestoreKind:
         await attempts.end(dr, job.id)
         started = (await dr.jobs.get(job.id, deadline=dr.deadline())).created
         record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
-        await self._keep(job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
+        await self._save_record(job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
         await history.trim(dr)
 
     async def _begin(self, job: RunningJob) -> None:
@@ -231,10 +229,10 @@ class RestoreKind:
             accounts=spec.accounts and not spec.scope.bucket,
             earlier=await attempts.unfinished(dr, spec, before=job.id),
         )
-        await self._keep(job, record)
+        await self._save_record(job, record)
 
     async def _settle(self, job: RunningJob, source: Source) -> None:
-        """Restores what the backup holds of control."""
+        """Restores the saved control state."""
         dr, spec, settings = self._dr, source.spec, Settings(source)
         await dr.meta.refresh_view(deadline=dr.deadline())
         control = await self._with_keys_disabled_since(source, await source.control(), settings)
@@ -242,17 +240,17 @@ class RestoreKind:
         for row in dr.meta.view.deleting_buckets():
             if row.name in targets:
                 raise _being_deleted(row)
-        await self._carry_out(job, settings.commands(control), settings)
+        await self._execute(job, settings.commands(control), settings)
         if settings.with_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
             await records.restore_records(dr, job, control)
         for record in await records.paused(dr, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ():
             await records.resume(dr, job, record)
-        tasks = shortened((*await self._losses(spec), *manual_steps(source, control)))
-        await self._keep(job, replace(await history.record_of(dr, job.id), remaining=tasks, settled=True))
+        tasks = shortened((*await self._find_losses(spec), *manual_steps(source, control)))
+        await self._save_record(job, replace(await history.record_of(dr, job.id), remaining=tasks, settled=True))
 
-    async def _losses(self, spec: RestoreSpec) -> tuple[str, ...]:
-        """Says where `latest` is older than what was saved."""
+    async def _find_losses(self, spec: RestoreSpec) -> tuple[str, ...]:
+        """Returns warnings if a restore of `latest` misses data that the repository has lost."""
         if not spec.is_of_latest:
             return ()
         return shortened(await lost_ends(self._dr, spec.repo, await self._sources.reader(spec.repo)))
@@ -260,7 +258,7 @@ class RestoreKind:
     async def _with_keys_disabled_since(
         self, source: Source, control: SavedControl, settings: Settings
     ) -> SavedControl:
-        """A named key that was disabled after the instant comes back disabled: an older backup must not undo that."""
+        """Disables named keys that were disabled after the recovery point, which an older backup must not undo."""
         lacking = {name for name, _ in control.named_keys if settings.is_new(self._dr.meta.view.named_key(name))}
         if not lacking:
             return control
@@ -281,7 +279,7 @@ class RestoreKind:
         return replace(control, named_keys=tuple(keys.items()))
 
     async def _walk(self, job: RunningJob, source: Source) -> None:
-        """Places all items, or proves them."""
+        """Writes or verifies all items, depending on the job's step."""
         cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
         done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
         async for batch in source.batches(cursor.after):
@@ -296,7 +294,7 @@ class RestoreKind:
             else:
                 proof, deleted = replace(proof, spared=proof.spared + len(items)), items
             if job.step_name != OBJECTS:
-                proof = _with_saved(proof, batch)
+                proof = _add_saved(proof, batch)
                 locked += sum(item.content.lock.protects(self._dr.clock.unix_ms()) for item in deleted)
             done += sum(item.content.size for item in items)
             if batch[-1].resume:
@@ -306,7 +304,7 @@ class RestoreKind:
             await note_placed(self._dr, job, source.spec)
         else:
             record = await history.record_of(self._dr, job.id)
-            await self._keep(job, replace(record, proof=proof, deleted_locked=locked))
+            await self._save_record(job, replace(record, proof=proof, deleted_locked=locked))
 
     async def _place(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
         async for first in leading(source, items):
@@ -320,7 +318,7 @@ class RestoreKind:
             await writer.overwrite(items)
 
     async def _bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
-        """Returns the bucket of a batch, once it has what the items need: saved control may be seconds behind them.
+        """Returns the batch's bucket after enabling what its items need, since saved settings may lag behind them.
 
         Returns None where a client has deleted the bucket since the restore made it.
         """
@@ -329,14 +327,14 @@ class RestoreKind:
         if (row := await self._find(name)) is None and not owner:
             settings.notes.append(f"bucket {name} is assigned to {STRAY_OWNER}: its settings were not archived yet")
             stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
-            await self._carry_out(job, settings.bucket(stray), settings)
+            await self._execute(job, settings.bucket(stray), settings)
             row = await self._find(name)
         if row is None:
             return None
         require_restorable(dr.meta.view, name)
         settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.is_new(row) else row.owner))
-        if lacking := list(_lacking(settings, row, items)):
-            await self._carry_out(job, lacking, settings)
+        if lacking := list(_plan_prerequisites(settings, row, items)):
+            await self._execute(job, lacking, settings)
             row = await self._find(name)
         return row
 
@@ -346,7 +344,7 @@ class RestoreKind:
             raise _being_deleted(row)
         return row
 
-    async def _carry_out(self, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings) -> None:
+    async def _execute(self, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings) -> None:
         for command in commands:
             with suppress(AlreadyExists):
                 receipt = await job.control(command)
@@ -356,19 +354,19 @@ class RestoreKind:
         if settings.notes:
             record = await history.record_of(self._dr, job.id)
             notes = shortened(list(dict.fromkeys((*record.notes, *settings.notes))))
-            await self._keep(job, replace(record, notes=notes))
+            await self._save_record(job, replace(record, notes=notes))
 
-    async def _keep(self, job: RunningJob, record: Restoration) -> None:
+    async def _save_record(self, job: RunningJob, record: Restoration) -> None:
         await restorations(self._dr).put(numbered(job.id), record, fence=job.fence)
 
 
 def _being_deleted(row: BucketRow) -> Busy:
-    """The step is repeated until the deletion has ended, which may be by a refusal."""
+    """Builds the error that retries the step until the bucket's deletion completes or is refused."""
     return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="wait for it to finish")
 
 
-def _with_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
-    """Counts in what the repository says of a batch, and logs the versions that lack their bytes."""
+def _add_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
+    """Adds a batch's saved versions to the proof, and logs those that lack their data."""
     unsaved = [item for item in batch if item.saved.unsaved and not item.left_out]
     for item in unsaved:
         _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
@@ -381,7 +379,7 @@ def _with_saved(proof: Proof, batch: Sequence[Item]) -> Proof:
     )
 
 
-def _lacking(settings: Settings, row: BucketRow, items: Sequence[Item]) -> Iterator[ControlCommand]:
+def _plan_prerequisites(settings: Settings, row: BucketRow, items: Sequence[Item]) -> Iterator[ControlCommand]:
     named = set[str]()
     for item in items:
         encryption = object_encryption(item.content.sealing)

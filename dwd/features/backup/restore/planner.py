@@ -60,24 +60,24 @@ class _Survey:
 
 
 async def plan_restore(source: Source) -> JobPlan:
-    """Changes nothing. Raises InvalidArgument, NotFound, SafetyRefused, and what reading the repository raises."""
+    """Plans a restore without side effects. Raises InvalidArgument, NotFound, SafetyRefused, and read errors."""
     spec, view, settings = source.spec, source.view, Settings(source)
     if spec.target.bucket != spec.scope.bucket and source.dr.meta.view.bucket(spec.target.bucket) is None:
         NEW_BUCKET_NAME.check(spec.target.bucket)
     control = await source.control()
     for saved in control.buckets:
         require_restorable(source.dr.meta.view, spec.bucket_for(saved.name))
-    made = sum(isinstance(command, CreateBucket) for command in settings.commands(control))
-    found = await _survey(source)
-    empty = not found.versions and not found.unsaved and spec.versions is not VersionChoice.NONE
+    new_buckets = sum(isinstance(command, CreateBucket) for command in settings.commands(control))
+    survey = await _survey_backup(source)
+    empty = not survey.versions and not survey.unsaved and spec.versions is not VersionChoice.NONE
     if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
-        message = f"nothing to restore in {_place(spec.scope)} as of {time_of(view.stamp)}"
+        message = f"nothing to restore in {_format_scope(spec.scope)} as of {time_of(view.stamp)}"
         raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
     estimates = (
-        f"state as of {time_of(view.stamp)}, from backup {view.manifest.id} of {_place(view.manifest.scope)}",
-        f"buckets to create: {made:,}",
-        *_findings(spec, found),
-        *await _duration(source, found),
+        f"state as of {time_of(view.stamp)}, from backup {view.manifest.id} of {_format_scope(view.manifest.scope)}",
+        f"buckets to create: {new_buckets:,}",
+        *_describe_survey(spec, survey),
+        *await _estimate_duration(source, survey),
         *shortened(settings.notes),
     )
     warnings: tuple[str, ...] = (
@@ -88,13 +88,13 @@ async def plan_restore(source: Source) -> JobPlan:
     if source.earlier.jobs:
         again = f"this resumes {job_name(source.earlier.jobs[0])}: client changes and deletions since then are kept"
         warnings = (*warnings, f"{again}, unless you pass --fresh")
-    total = found.size if found.whole else view.manifest.object_bytes
-    lines = tuple(_lines(spec))
+    total = survey.size if survey.whole else view.manifest.object_bytes
+    lines = tuple(_describe_restore(spec))
     return JobPlan(steps=STEPS, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
 
 
 def require_restorable(view: ControlView, bucket: str) -> None:
-    """Raises for a bucket into which this region cannot simply write."""
+    """Raises if the bucket is strongly consistent, or if this region does not hold all of its data."""
     if view.pact(bucket):
         message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would bypass that vote"
         raise SafetyRefused(
@@ -110,65 +110,65 @@ def shortened(notes: Sequence[str]) -> tuple[str, ...]:
     return (*notes[:NOTES_MAX], f"and {counted(more, 'more note', commas=True)}") if more > 0 else tuple(notes)
 
 
-async def _survey(source: Source) -> _Survey:
-    found, dr = _Survey(), source.dr
+async def _survey_backup(source: Source) -> _Survey:
+    survey, dr = _Survey(), source.dr
     until = dr.deadline(SURVEY_SECONDS)
     async for batch in source.batches():
-        if found.versions and dr.clock.monotonic() > until:
-            found.whole = False
+        if survey.versions and dr.clock.monotonic() > until:
+            survey.whole = False
             break
         items = [item for item in batch if item.is_restorable]
-        found.conflicts += sum(item.left_out for item in batch)
-        found.unsaved += sum(item.saved.unsaved for item in batch)
+        survey.conflicts += sum(item.left_out for item in batch)
+        survey.unsaved += sum(item.saved.unsaved for item in batch)
         for item in items:
             encryption = object_encryption(item.content.sealing)
             check_name(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
-            found.customers += encryption.mode is EncryptionMode.CUSTOMER_KEY
-            found.named_keys.add(encryption.named_key)
-            found.versions += 1
-            found.size += item.content.size
+            survey.customers += encryption.mode is EncryptionMode.CUSTOMER_KEY
+            survey.named_keys.add(encryption.named_key)
+            survey.versions += 1
+            survey.size += item.content.size
         if row := dr.meta.view.bucket(batch[0].bucket):
             if not row.object_lock:
-                found.unlocked += sum(item.content.lock.protects(dr.clock.unix_ms()) for item in items)
-            items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], found)
-        found.missing += len(items)
+                survey.unlocked += sum(item.content.lock.protects(dr.clock.unix_ms()) for item in items)
+            items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], survey)
+        survey.missing += len(items)
         for item in items:
-            found.missing_bytes += item.content.size
-            found.fetched_bytes += sum(block.length for block in item.saved.blocks)
-            found.sample += item.saved.blocks[: SAMPLE_BLOCKS - len(found.sample)]
-    return found
+            survey.missing_bytes += item.content.size
+            survey.fetched_bytes += sum(block.length for block in item.saved.blocks)
+            survey.sample += item.saved.blocks[: SAMPLE_BLOCKS - len(survey.sample)]
+    return survey
 
 
-async def _compare(source: Source, row: BucketRow, items: Sequence[Item], found: _Survey) -> list[Item]:
+async def _compare(source: Source, row: BucketRow, items: Sequence[Item], survey: _Survey) -> list[Item]:
     """Returns the items that would be written, and counts the keys that show something else now."""
     slots = await source.inspect(row.name, [item.itself for item in items])
     latest = await source.inspect(row.name, [item.latest for item in items])
     written = []
     for item, own, shown in zip(items, slots, latest, strict=True):
         if own.content is None and own.touched:
-            found.deleted += 1
+            survey.deleted += 1
             continue
         if own.content is None:
             written.append(item)
-        there = shown.content
-        if not item.resume or there is None or not source.hidden_by(item, shown, row):
+        current = shown.content
+        if not item.resume or current is None or not source.hidden_by(item, shown, row):
             continue
-        if own.content is None and there.modified < item.content.modified:
+        if own.content is None and current.modified < item.content.modified:
             continue
         if source.spec.overwrite:
             written.append(item)
         if source.spec.overwrite and row.versioning is Versioning.OFF:
-            found.lost += 1
-            found.lost_bytes += there.size
-            found.lost_newest = max(found.lost_newest, there.modified)
+            survey.lost += 1
+            survey.lost_bytes += current.size
+            survey.lost_newest = max(survey.lost_newest, current.modified)
         else:
-            found.hidden += not look_alike(there, item.content)
+            survey.hidden += not look_alike(current, item.content)
     return written
 
 
-async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
+async def _estimate_duration(source: Source, survey: _Survey) -> tuple[str, ...]:
     """Reads a few blocks, and estimates the total duration from their rate."""
-    if not found.sample:
+    if not survey.sample:
         return ()
 
     async def read(block: SavedBlock) -> None:
@@ -177,21 +177,21 @@ async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
     clock = source.dr.clock
     try:
         async with asyncio.timeout(SURVEY_SECONDS):
-            await read(found.sample[0])  # the first read also finds out where blocks lie
+            await read(survey.sample[0])  # the first read also finds out where blocks lie
             began = clock.monotonic()
-            await for_each_concurrent(found.sample, read, at_once=BLOCKS_AT_ONCE)
+            await for_each_concurrent(survey.sample, read, at_once=BLOCKS_AT_ONCE)
     except TimeoutError:
         return (
             (
-                f"no time estimate: could not read {counted(len(found.sample), 'block')} from the repository in "
+                f"no time estimate: could not read {counted(len(survey.sample), 'block')} from the repository in "
                 f"{SURVEY_SECONDS:.0f} s"
             ),
         )
     except Corrupt as error:  # a new cluster has nobody to hear a refusal, so the job has to report the damage
         return (f"the repository is damaged; the restore will fail if it needs this file: {error.message}",)
-    rate = sum(block.length for block in found.sample) / max(clock.monotonic() - began, 1e-6)
-    taking = format_duration(max(1.0, found.fetched_bytes / rate))
-    fetched = format_bytes(found.fetched_bytes)
+    rate = sum(block.length for block in survey.sample) / max(clock.monotonic() - began, 1e-6)
+    taking = format_duration(max(1.0, survey.fetched_bytes / rate))
+    fetched = format_bytes(survey.fetched_bytes)
     return (
         (
             f"reading {fetched} of blocks takes {taking} at the measured {format_bytes(int(rate))}/s, plus the time "
@@ -200,9 +200,9 @@ async def _duration(source: Source, found: _Survey) -> tuple[str, ...]:
     )
 
 
-def _lines(spec: RestoreSpec) -> Iterator[str]:
-    where = "in place" if spec.target == spec.scope else f"to {_place(spec.target)}"
-    yield f"restore {_place(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
+def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
+    where = "in place" if spec.target == spec.scope else f"to {_format_scope(spec.target)}"
+    yield f"restore {_format_scope(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
     if spec.overwrite:
         yield "restored objects replace existing ones; versioned buckets keep the existing ones as older versions"
     else:
@@ -218,42 +218,42 @@ def _lines(spec: RestoreSpec) -> Iterator[str]:
         )
 
 
-def _findings(spec: RestoreSpec, found: _Survey) -> Iterator[str]:
-    if not found.whole:
-        yield f"only the first {found.versions:,} versions were checked: ALL FIGURES BELOW MAY BE HIGHER"
+def _describe_survey(spec: RestoreSpec, survey: _Survey) -> Iterator[str]:
+    if not survey.whole:
+        yield f"only the first {survey.versions:,} versions were checked: ALL FIGURES BELOW MAY BE HIGHER"
     yield (
-        f"versions in the backup: {found.versions:,} ({format_bytes(found.size)}); "
-        f"to be written: {found.missing:,} ({format_bytes(found.missing_bytes)})"
+        f"versions in the backup: {survey.versions:,} ({format_bytes(survey.size)}); "
+        f"to be written: {survey.missing:,} ({format_bytes(survey.missing_bytes)})"
     )
-    if found.lost:
-        size, newest = format_bytes(found.lost_bytes), time_of(Stamp(found.lost_newest))
+    if survey.lost:
+        size, newest = format_bytes(survey.lost_bytes), time_of(Stamp(survey.lost_newest))
         yield (
-            f"existing objects that will be PERMANENTLY LOST: {found.lost:,} ({size}), the newest written at {newest}"
+            f"existing objects that will be PERMANENTLY LOST: {survey.lost:,} ({size}), the newest written at {newest}"
         )
-    if found.hidden:
+    if survey.hidden:
         fate = (
             "become older versions"
             if spec.overwrite
             else "are kept; pass --overwrite to make the restored versions current"
         )
-        yield f"keys changed or deleted since then: {found.hidden:,}; their current versions {fate}"
-    if found.deleted:
+        yield f"keys changed or deleted since then: {survey.hidden:,}; their current versions {fate}"
+    if survey.deleted:
         yield (
-            f"versions that clients deleted since this restore first started and that STAY DELETED: {found.deleted:,}"
+            f"versions that clients deleted since this restore first started and that STAY DELETED: {survey.deleted:,}"
         )
-    if found.unsaved:
-        yield f"versions that were unreadable at backup time and CANNOT BE RESTORED: {found.unsaved:,}"
-    if found.unlocked:
-        yield f"versions restored WITHOUT THEIR LOCKS because the bucket has no object lock: {found.unlocked:,}"
-    if found.conflicts:
-        yield f"conflict records skipped: {found.conflicts:,}; pass --versions conflicts to restore them as objects"
+    if survey.unsaved:
+        yield f"versions that were unreadable at backup time and CANNOT BE RESTORED: {survey.unsaved:,}"
+    if survey.unlocked:
+        yield f"versions restored WITHOUT THEIR LOCKS because the bucket has no object lock: {survey.unlocked:,}"
+    if survey.conflicts:
+        yield f"conflict records skipped: {survey.conflicts:,}; pass --versions conflicts to restore them as objects"
     needed = ["the repository key, which this cluster has"]
-    if named := sorted(found.named_keys - {""}):
+    if named := sorted(survey.named_keys - {""}):
         needed.append(f"the named keys {', '.join(named[:NOTES_MAX])}, which are created if missing")
-    if found.customers:
-        needed.append(f"customer-provided keys (SSE-C), to read {found.customers:,} of the versions")
+    if survey.customers:
+        needed.append(f"customer-provided keys (SSE-C), to read {survey.customers:,} of the versions")
     yield f"encryption keys needed: {'; '.join(needed)}"
 
 
-def _place(scope: Scope) -> str:
+def _format_scope(scope: Scope) -> str:
     return f"{scope.bucket}/{scope.prefix}" if scope.bucket else "all buckets"

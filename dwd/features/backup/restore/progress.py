@@ -28,7 +28,7 @@ from dwd.meta.records import Records
 
 PENDING = "restore.pending"
 PREFIX = "restore: "
-"""Every line for the status begins so."""
+"""The prefix of every status line."""
 _NO_RECORDS = (
     "this backup contains no alert channels, rule overrides, SIEM sinks, grants, frameworks, bucket settings "
     "(such as auditing) or backup policies: configure them again"
@@ -37,7 +37,7 @@ _NO_RECORDS = (
 
 @frozen
 class Pending:
-    """The record has the name of the repository. `command` starts its restore again, once that has `begun`."""
+    """A pending initial restore, keyed by repository name. Once it has `begun`, `command` restarts it."""
 
     nodes: int
     command: str
@@ -49,24 +49,24 @@ def pendings(dr: DrContext) -> Records[Pending]:
 
 
 def why_pending(dr: DrContext) -> str:
-    """Returns why the cluster still lacks what it is to be restored from, or nothing."""
+    """Returns why the cluster's initial restore is incomplete, or an empty string."""
     if not dr.meta.view.has_records(PENDING):
         return ""
     if running := _running(dr):
-        return f"{_under_way(running[0])}; this cluster is not fully restored yet"
-    for kept in pendings(dr).known(dr.meta.view):
-        if kept.value.begun:
+        return f"{_describe_progress(running[0])}; this cluster is not fully restored yet"
+    for record in pendings(dr).known(dr.meta.view):
+        if record.value.begun:
             return (
                 "the restore of this cluster did not finish; see `dwctl job list --all`, then run "
-                f"`{kept.value.command}`"
+                f"`{record.value.command}`"
             )
-        nodes = counted(kept.value.nodes, "node")
+        nodes = counted(record.value.nodes, "node")
         return f"this cluster stays empty until its layout has {nodes}; see dr.founding in `dwctl worker list`"
     return ""
 
 
 def why_not_ready(dr: DrContext) -> str:
-    """Does what `why_pending` does. Operators who asked for an instant restore accept incomplete listings."""
+    """Returns `why_pending`, except during an instant restore, whose operator accepts incomplete listings."""
     if (why := why_pending(dr)) and any(_reads_through(row) for row in _running(dr)):
         return ""
     return why
@@ -77,8 +77,8 @@ def status_lines(dr: DrContext) -> Iterator[str]:
     if why := why_pending(dr):
         yield PREFIX + why
         return
-    yield from (PREFIX + _under_way(row) for row in _running(dr))
-    for job in sorted({one.job for one in outstanding(dr)} - {row.job for row in _running(dr)}):
+    yield from (PREFIX + _describe_progress(row) for row in _running(dr))
+    for job in sorted({attempt.job for attempt in outstanding(dr)} - {row.job for row in _running(dr)}):
         yield (
             f"{PREFIX}{job_name(job)} did not finish, so versions may be missing; start it again (pass "
             "--versions none to abandon it)"
@@ -88,18 +88,18 @@ def status_lines(dr: DrContext) -> Iterator[str]:
 
 
 async def note_placed(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
-    """Ends the pending state after a restore of all buckets. One of no versions accepts the cluster as it is."""
+    """Ends the pending state after a restore of all buckets. With `--versions none`, the cluster is accepted as is."""
     alone = all(row.job == job.id for row in _running(dr))
     if _is_whole(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
-        async for kept in pendings(dr).each():
-            await pendings(dr).remove(kept.name, fence=job.fence)
+        async for record in pendings(dr).each():
+            await pendings(dr).remove(record.name, fence=job.fence)
 
 
 def _running(dr: DrContext) -> list[JobRow]:
     return [row for row in dr.meta.view.live_jobs() if row.kind == KIND]
 
 
-def _under_way(row: JobRow) -> str:
+def _describe_progress(row: JobRow) -> str:
     return f"{job_name(row.job)} is {row.state.name.lower()} at step '{row.step_name}'"
 
 
@@ -108,7 +108,7 @@ def _is_whole(spec: RestoreSpec) -> bool:
 
 
 def _reads_through(row: JobRow) -> bool:
-    spec = parse_spec({one.name: one.value for one in row.arguments})
+    spec = parse_spec({argument.name: argument.value for argument in row.arguments})
     return spec.instant and _is_whole(spec) and row.step_name == OBJECTS
 
 
@@ -119,13 +119,13 @@ def manual_steps(source: Source, control: SavedControl) -> tuple[str, ...]:
     """
     if not source.spec.accounts or source.view.manifest.cluster == source.dr.cluster:
         return ()
-    return tuple(dict.fromkeys(_tasks(source, control)))
+    return tuple(dict.fromkeys(_list_tasks(source, control)))
 
 
-def _tasks(source: Source, control: SavedControl) -> Iterator[str]:
-    spec, paths = source.spec, [one.path for one in control.records.records] if control.records else []
+def _list_tasks(source: Source, control: SavedControl) -> Iterator[str]:
+    spec, paths = source.spec, [record.path for record in control.records.records] if control.records else []
     if spec.connect:
-        paths = [one for one in paths if (fate := saved_kind(one)) and fate.resumed is not Resumed.ON_CONNECT]
+        paths = [path for path in paths if (rule := saved_kind(path)) and rule.resumed is not Resumed.ON_CONNECT]
     held = [paused_summary(paths)]
     if not spec.connect:
         held += [f"remote ({len(control.remotes):,})"] if control.remotes else []

@@ -1,6 +1,6 @@
-"""Brings saved records back. Those that reach other servers wait as paused records, which nothing acts on.
+"""Restores saved records. Those that would contact other servers are restored paused.
 
-Invariant: a record that the cluster has already stays as it is, but that it may gain a protection.
+Invariant: an existing record is not changed, except that it may gain a protection.
 """
 
 from __future__ import annotations
@@ -36,26 +36,26 @@ async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl)
     stamps = {created: row.created for created, row, owner in rows if row and row.owner == owner}
     for saved in control.records.records if control.records else ():
         record = replace(saved, path=saved.path.removeprefix(_PAUSED))
-        if (fate := saved_kind(record.path)) is None or (not fate.merged and await _is_present(dr, record)):
+        if (rule := saved_kind(record.path)) is None or (not rule.merged and await _is_present(dr, record)):
             continue
-        if fate.merged:
+        if rule.merged:
             await job.control(SetRecord(path=record.path, body=record.body))
-        elif fate.resumed is not Resumed.AT_ONCE:
+        elif rule.resumed is not Resumed.AT_ONCE:
             await _add(dr, job, replace(record, path=_PAUSED + record.path))
-        elif moved := _for_restored_bucket(record, fate, stamps):
+        elif moved := _for_restored_bucket(record, rule, stamps):
             await _add(dr, job, moved)
 
 
 async def paused(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
     """Returns the paused records, under the paths that they will have."""
     await dr.meta.refresh_view(deadline=dr.deadline())
-    found = [opened_record(dr, row) async for row in record_rows(dr, PAUSED)]
-    named = (replace(one, path=one.path.removeprefix(_PAUSED)) for one in found)
-    return [one for one in named if (fate := saved_kind(one.path)) and when in {None, fate.resumed}]
+    records = [opened_record(dr, row) async for row in record_rows(dr, PAUSED)]
+    named = (replace(record, path=record.path.removeprefix(_PAUSED)) for record in records)
+    return [record for record in named if (rule := saved_kind(record.path)) and when in {None, rule.resumed}]
 
 
 async def resume(dr: DrContext, job: RunningJob, record: SavedRecord) -> None:
-    """Lets a paused record act. Where operators have made another of its name meanwhile, that one stays."""
+    """Activates a paused record, unless operators have since created one of the same name."""
     await _add(dr, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
 
 
@@ -66,27 +66,30 @@ async def discard(job: RunningJob, record: SavedRecord) -> None:
 
 def paused_summary(paths: Iterable[str]) -> str:
     """Counts by kind the records that come back paused, like "alert channel (2), schedule (1)"."""
-    fates = (saved_kind(path.removeprefix(_PAUSED)) for path in paths)
-    counts = Counter(fate.noun for fate in fates if fate and fate.resumed is not Resumed.AT_ONCE)
+    rules = (saved_kind(path.removeprefix(_PAUSED)) for path in paths)
+    counts = Counter(rule.noun for rule in rules if rule and rule.resumed is not Resumed.AT_ONCE)
     return ", ".join(f"{noun} ({count:,})" for noun, count in counts.items())
 
 
 async def _is_present(dr: DrContext, record: SavedRecord) -> bool:
-    """A repository goes by its key: every restored cluster has one that is named `origin`."""
+    """Returns whether the record exists. Repositories match by key, as every restored cluster has an `origin`."""
     row = await _find(dr, record.path)
     if row is None or not record.path.startswith(f"{REPO_KIND}/"):
         return row is not None
     return opened_record(dr, row).secret == record.secret
 
 
-def _for_restored_bucket(record: SavedRecord, fate: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
-    """Returns None for a record of a bucket that does not come back. A seal is renewed only if it held before."""
-    if not fate.bucket_stamp:
+def _for_restored_bucket(record: SavedRecord, rule: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
+    """Rebinds a record to its restored bucket, or returns None if the bucket was not restored.
+
+    The record's digest is recomputed only if it was valid before.
+    """
+    if not rule.bucket_stamp:
         return record
     fields = json.loads(record.body)
-    if (stamp := stamps.get(fields.get(fate.bucket_stamp))) is None:
+    if (stamp := stamps.get(fields.get(rule.bucket_stamp))) is None:
         return None
-    body = json.dumps(fields | {fate.bucket_stamp: stamp}).encode()
+    body = json.dumps(fields | {rule.bucket_stamp: stamp}).encode()
     is_sealed = record.secret == hashlib.sha256(record.body).digest()
     return replace(record, body=body, secret=hashlib.sha256(body).digest() if is_sealed else record.secret)
 

@@ -1,4 +1,4 @@
-"""Works out the commands that bring saved control back, and what has to differ in this cluster.
+"""Generates the commands that restore the saved control state, adapted to this cluster.
 
 Invariants:
 * what the cluster had before the job stays as it is, but for its settings where accounts are asked for;
@@ -64,7 +64,7 @@ _SPECIAL = frozenset({*_FIRST, *_ACCESS, *ACTING, REPLICATION, SEEDED})
 
 
 class Settings:
-    """Yields commands by this node's copy of control, and gathers `notes` meanwhile. All of them may be repeated."""
+    """Generates idempotent commands from this node's control state, and collects deviations in `notes`."""
 
     def __init__(self, source: Source) -> None:
         self._source, self._dr, self._spec = source, source.dr, source.spec
@@ -84,11 +84,11 @@ class Settings:
         if self.with_accounts:
             yield from self._settings(control)
             for name, settings in control.deleted_buckets:
-                yield from self._of_bucket(name, (one for one in settings if one[0] in FRAMEWORKS))
+                yield from self._restore_overrides(name, (pair for pair in settings if pair[0] in FRAMEWORKS))
             yield from () if self._spec.drill else self._iam.commands(control.entities)
             for user in control.users:
-                yield from self._user(replace(user, keys=(), iam=()) if self._spec.drill else user)
-            yield from () if self._spec.drill else self._tokens(control)
+                yield from self._restore_user(replace(user, keys=(), iam=()) if self._spec.drill else user)
+            yield from () if self._spec.drill else self._restore_tokens(control)
         if self._spec.drill:
             self.notes.append("a drill does not restore access keys, tokens, access rules or frameworks")
         known = {user.name for user in control.users} if self.with_accounts else set()
@@ -101,8 +101,8 @@ class Settings:
                 self.notes.append(f"bucket {name} was deleted since this restore first started, and stays deleted")
             else:
                 self.require_owner(row, bucket.name, bucket.owner)
-                yield from self._documents(name, bucket, ACTING if self._spec.connect else ())
-        yield from self._remotes(control)
+                yield from self._restore_documents(name, bucket, ACTING if self._spec.connect else ())
+        yield from self._restore_remotes(control)
 
     @property
     def with_accounts(self) -> bool:
@@ -111,12 +111,12 @@ class Settings:
 
     def connections(self, control: SavedControl) -> Iterator[ControlCommand]:
         """Yields only what `connect` adds, for the buckets that are here."""
-        yield from self._remotes(control)
+        yield from self._restore_remotes(control)
         for saved in control.buckets:
             if (row := self._view.bucket(saved.name)) and row.owner == saved.owner:
-                yield from self._documents(saved.name, saved, ACTING)
+                yield from self._restore_documents(saved.name, saved, ACTING)
 
-    def _remotes(self, control: SavedControl) -> Iterator[ControlCommand]:
+    def _restore_remotes(self, control: SavedControl) -> Iterator[ControlCommand]:
         for remote in control.remotes if not self._spec.scope.bucket else ():
             if self._view.remote(remote.row.name) is not None:
                 continue
@@ -139,7 +139,7 @@ class Settings:
         if row is not None:
             self.require_owner(row, saved.name, saved.owner)
         if self.is_new(row):
-            policy = replace(saved.policy, profile=self._fitting(saved.policy, f"bucket {name}"))
+            policy = replace(saved.policy, profile=self._fit_profile(saved.policy, f"bucket {name}"))
             if self._view.user(saved.owner) is None and not owner_known:
                 self.notes.append(f"user {saved.owner}, the owner of bucket {name}, is created without access keys")
                 yield CreateUser(name=saved.owner)
@@ -155,16 +155,16 @@ class Settings:
             )
             if saved.quota != NO_QUOTA:
                 yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
-            yield from self._of_bucket(name, saved.settings)
+            yield from self._restore_overrides(name, saved.settings)
         if LIFECYCLE in self._view.documents(name):
             self.notes.append(f"the lifecycle rules of bucket {name} use the original dates of the restored objects")
-        kinds = self._kinds(name, dict(saved.documents), new=self.is_new(row), renamed=name != saved.name)
-        yield from self._documents(name, saved, kinds)
+        kinds = self._select_kinds(name, dict(saved.documents), new=self.is_new(row), renamed=name != saved.name)
+        yield from self._restore_documents(name, saved, kinds)
 
-    def _documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
+    def _restore_documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
         documents, present = dict(saved.documents), self._view.documents(name)
         if CLASSIFICATION in documents and not self._spec.accounts:
-            documents[CLASSIFICATION] = _for_one_bucket(documents[CLASSIFICATION])
+            documents[CLASSIFICATION] = _limit_to_bucket(documents[CLASSIFICATION])
         for kind in kinds:
             # A bucket inherits the classes of its name and a plain object lock. What was saved adds to those.
             inherited = kind == CLASSIFICATION or (kind == OBJECT_LOCK and present.get(kind) == ENABLED)
@@ -181,7 +181,7 @@ class Settings:
         """Returns whether it is missing, or was made during an attempt: an earlier runner may have stopped there."""
         return row is None or self._source.was_running(row.created)
 
-    def _kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
+    def _select_kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
         if new:
             if self._source.view.manifest.cluster == self._dr.cluster:
                 yield REPLICATION  # first, since it may say that the objects must stay in some regions
@@ -201,7 +201,7 @@ class Settings:
         elif new and (held := [kind for kind in ACTING if kind in documents]):
             self.notes.append(f"the {', '.join(held)} configuration of bucket {name} is restored only with --connect")
 
-    def _fitting(self, policy: Policy, what: str) -> str:
+    def _fit_profile(self, policy: Policy, what: str) -> str:
         """Returns the profile, or the automatic one where the devices here are too few for it."""
         try:
             if policy.profile not in {"", AUTO}:
@@ -213,7 +213,7 @@ class Settings:
 
     def _settings(self, control: SavedControl) -> Iterator[ControlCommand]:
         edits, classes = [], {setting.name for setting in CLASS_PLACES.values()}
-        for name, value in self._due(control.settings):
+        for name, value in self._restorable(control.settings):
             if name in classes and self._view.topology().setting(name):
                 continue
             if name in classes and is_remote_tier(value):
@@ -221,17 +221,19 @@ class Settings:
                     f"{name} falls back to this cluster's devices: its remote tier belongs to the original cluster"
                 )
             elif name in classes or name == DEFAULT_PROFILE.name:
-                edits.append(SettingEdit(key=name, value=self._fitting(Policy(profile=value), name)))
+                edits.append(SettingEdit(key=name, value=self._fit_profile(Policy(profile=value), name)))
             else:
                 edits.append(SettingEdit(key=name, value=value))
         yield from self._change(edits)
 
-    def _of_bucket(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
+    def _restore_overrides(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
-        yield from self._change([SettingEdit(key=key + suffix, value=value) for key, value in self._due(settings)])
+        yield from self._change(
+            [SettingEdit(key=key + suffix, value=value) for key, value in self._restorable(settings)]
+        )
 
-    def _due(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-        """A restore switches no framework off. A drill's own requests would not pass one."""
+    def _restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+        """Filters out settings that disable a framework. A drill skips all frameworks, which would reject it."""
         for name, value in settings:
             if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value
@@ -240,7 +242,7 @@ class Settings:
         change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
         yield from commands_for(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
 
-    def _user(self, user: SavedUser) -> Iterator[ControlCommand]:
+    def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
         if self._differs(user):
             self.notes.append(
@@ -268,10 +270,10 @@ class Settings:
                 if key.standing is not Standing.ENABLED:
                     yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
 
-    def _tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
+    def _restore_tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
         restored = (user for user in control.users if not self._differs(user) and not self._iam.lacking(dict(user.iam)))
         users = {"", *(user.name for user in restored)}
-        for row in (one for one in control.tokens if not one.created_by.startswith(SINGLE_SIGN_ON)):
+        for row in (token for token in control.tokens if not token.created_by.startswith(SINGLE_SIGN_ON)):
             if row.user in users and row.expires_unix_ms > self._dr.clock.unix_ms() + TOKEN_LEFT_MS_MIN:
                 yield CreateApiToken(
                     token=row.token,
@@ -309,9 +311,9 @@ def remote_command(dr: DrContext, saved: SavedRemote) -> SetRemote:
     )
 
 
-def _for_one_bucket(document: bytes) -> bytes:
-    """Holds and retentions for all buckets may have ended since. Restoring a bucket must not spread them again."""
+def _limit_to_bucket(document: bytes) -> bytes:
+    """Limits cluster-wide holds and retentions to this bucket, because they may have ended since the backup."""
     saved = decode_classification(document)
-    holds = tuple(replace(one, everywhere=False) for one in saved.holds)
-    retentions = tuple(replace(one, everywhere=False) for one in saved.retentions)
+    holds = tuple(replace(rule, everywhere=False) for rule in saved.holds)
+    retentions = tuple(replace(rule, everywhere=False) for rule in saved.retentions)
     return encode_classification(replace(saved, holds=holds, retentions=retentions))

@@ -49,7 +49,7 @@ class _EvenDisabled:
 
 
 class Source:
-    """One restore, on any node. A plan has the job 0. `started` is when its first attempt was asked for."""
+    """The input of one restore. `job` is 0 during planning, and `started` is when the first attempt was requested."""
 
     def __init__(
         self, dr: DrContext, spec: RestoreSpec, view: View, *, job: JobId, started: Stamp, earlier: Earlier
@@ -66,14 +66,14 @@ class Source:
         return at > self._asked or any(began < at <= ended for began, ended in self.earlier.ran)
 
     async def control(self) -> SavedControl:
-        """Returns control at the instant, with the buckets in the scope only."""
+        """Returns the control state at the recovery point, with only the buckets in scope."""
         control = await asyncio.to_thread(from_json, SavedControl, await self.view.control())
-        buckets = {one.name: one for one in control.buckets}
+        buckets = {bucket.name: bucket for bucket in control.buckets}
         if following := await self.view.next_control():  # control is archived some seconds after it changed
-            for one in (await asyncio.to_thread(from_json, SavedControl, following)).buckets:
-                known = buckets.get(one.name)
-                if (known.created if known else 0) < one.created <= self.view.stamp:
-                    buckets[one.name] = one
+            for bucket in (await asyncio.to_thread(from_json, SavedControl, following)).buckets:
+                known = buckets.get(bucket.name)
+                if (known.created if known else 0) < bucket.created <= self.view.stamp:
+                    buckets[bucket.name] = bucket
         return replace(control, buckets=tuple(b for b in buckets.values() if self.spec.scope.bucket in {"", b.name}))
 
     async def owner_of(self, bucket: str) -> str:
@@ -106,45 +106,45 @@ class Source:
 
         A place that clients have emptied since an earlier attempt began counts as touched too.
         """
-        found = await self._inspect(self.job, bucket, sought, whole=whole)
+        results = await self._inspect(self.job, bucket, sought, whole=whole)
         if deletions := self.earlier.tracker:
-            empty = [number for number, one in enumerate(found) if one.content is None and not one.touched]
+            empty = [number for number, result in enumerate(results) if result.content is None and not result.touched]
             before = await self._inspect(deletions, bucket, [sought[number] for number in empty], whole=False)
-            for number, one in zip(empty, before, strict=True):
-                if one.touched and one.content is None:
-                    found[number] = one
-        return found
+            for number, result in zip(empty, before, strict=True):
+                if result.touched and result.content is None:
+                    results[number] = result
+        return results
 
     async def _inspect(
         self, tracker: JobId, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool
     ) -> list[InspectedVersion]:
-        found: list[InspectedVersion] = []
-        while rest := tuple(sought[len(found) : len(found) + PLACEMENTS_MAX]):
+        results: list[InspectedVersion] = []
+        while rest := tuple(sought[len(results) : len(results) + PLACEMENTS_MAX]):
             query = InspectVersions(job=tracker, bucket=bucket, sought=rest, whole=whole)
-            answer = await self.dr.meta.following(partial(self._ask_first, query), deadline=self.dr.deadline())
+            answer = await self.dr.meta.following(partial(self._query_first_shard, query), deadline=self.dr.deadline())
             if self.job and not answer.watching:
                 raise Conflict(
                     NO_TRACKER, "the restore is no longer active in one of the shards", hint="start the restore again"
                 )
-            found += answer.found
-        return found
+            results += answer.found
+        return results
 
-    async def _ask_first(self, query: InspectVersions) -> InspectionAnswer:
+    async def _query_first_shard(self, query: InspectVersions) -> InspectionAnswer:
         """Asks the shard of the first key about its own keys. A split may have cut the batch since it was made."""
         group_of = partial(self.dr.meta.view.group_of, query.bucket)
         group = group_of(query.sought[0].slot.key)
-        own = tuple(takewhile(lambda one: group_of(one.slot.key) == group, query.sought))
+        own = tuple(takewhile(lambda version: group_of(version.slot.key) == group, query.sought))
         return await self.dr.meta.read_group(group, replace(query, sought=own), deadline=self.dr.deadline())
 
     def hidden_by(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
         """Returns the stamp of a key's latest version, if an overwriting restore has to put the item over it."""
-        there = latest.content
-        if there is None or latest.touched:
+        current = latest.content
+        if current is None or latest.touched:
             return None
-        if latest.earlier and stamp_ms(there.modified) > stamp_ms(self.started):  # written while the job was queued
+        if latest.earlier and stamp_ms(current.modified) > stamp_ms(self.started):  # written while the job was queued
             return None
-        rewritten = row.versioning is Versioning.OFF and there.modified != item.content.modified
-        return there.modified if rewritten or not look_alike(there, item.content) else None
+        rewritten = row.versioning is Versioning.OFF and current.modified != item.content.modified
+        return current.modified if rewritten or not look_alike(current, item.content) else None
 
     async def _items(self, after: VersionName | None) -> AsyncIterator[Item]:
         if self.spec.versions is VersionChoice.NONE:
@@ -158,7 +158,7 @@ class Source:
 
 
 async def requested_view(reader: Reader, spec: RestoreSpec) -> View:
-    """Returns the state that a wish names. Raises NotFound, Corrupt."""
+    """Opens the view that the spec requests. Raises NotFound, Corrupt."""
     scope = spec.scope if spec.scope.bucket else None
     if not spec.backup:
         return await reader.view_at(spec.at, policy=spec.policy, scope=scope)

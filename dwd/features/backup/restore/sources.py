@@ -25,7 +25,7 @@ BLOCK_BYTES_MAX = 32 * MIB
 
 
 class Sources:
-    """One a node. `budget` bounds the blocks that its restores hold in memory."""
+    """A node's cache of restore sources. `budget` limits the blocks that restores hold in memory."""
 
     def __init__(self, dr: DrContext) -> None:
         self.dr = dr
@@ -57,7 +57,7 @@ class Sources:
     def forget_ended(self) -> None:
         """Lets go of the sources of jobs that are over, except those of the last unfinished restores."""
         if self._opened:
-            unfinished = sorted(one.job for one in outstanding(self.dr))[-RESTORES_MAX:]
+            unfinished = sorted(attempt.job for attempt in outstanding(self.dr))[-RESTORES_MAX:]
             needed = {*unfinished, *(row.job for row in self.dr.meta.view.live_jobs())}
             self._opened = {key: task for key, task in self._opened.items() if key[0] in needed or not task.done()}
 
@@ -68,10 +68,10 @@ class Sources:
         if (job, chosen) not in self._opened:
             opening = self._open(job, arguments, chosen=chosen)
             self._opened[job, chosen] = self.dr.objects.tasks.spawn(opening, name="restore")
-        found = await asyncio.shield(self._opened[job, chosen])
-        if isinstance(found, DwError):
-            raise found
-        return found
+        result = await asyncio.shield(self._opened[job, chosen])
+        if isinstance(result, DwError):
+            raise result
+        return result
 
     async def _open(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source | DwError:
         try:

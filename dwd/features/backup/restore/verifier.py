@@ -53,36 +53,36 @@ class RestoreVerifier:
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
         """Verifies the items, and returns the proof with them added."""
-        found = await self._source.inspect(self._row.name, [item.itself for item in items], whole=True)
+        inspected = await self._source.inspect(self._row.name, [item.itself for item in items], whole=True)
         proven: list[SavedVersion] = []
         kept: list[Item] = []
 
-        async def judge(pair: tuple[Item, InspectedVersion]) -> None:
-            item, there = pair
-            if there.touched:
-                if there.content is None:
+        async def verify_item(pair: tuple[Item, InspectedVersion]) -> None:
+            item, actual = pair
+            if actual.touched:
+                if actual.content is None:
                     self.deleted.append(item)
                 return
-            if _has_bytes(item, there):
-                back = await self._checked(item, item.itself, there)
-                if back and _has_row(item, there):
+            if _has_bytes(item, actual):
+                back = await self._checked(item, item.itself, actual)
+                if back and _has_row(item, actual):
                     proven.append(back)
                 elif back:
                     kept.append(item)
-            elif there.earlier:
+            elif actual.earlier:
                 kept.append(item)
             else:
                 raise _unproven(
-                    item, "is missing" if there.content is None else "has metadata that differs from the backup"
+                    item, "is missing" if actual.content is None else "has metadata that differs from the backup"
                 )
 
-        await for_each_concurrent(zip(items, found, strict=True), judge, at_once=VERSIONS_AT_ONCE)
+        await for_each_concurrent(zip(items, inspected, strict=True), verify_item, at_once=VERSIONS_AT_ONCE)
         if self._source.spec.overwrite:
             await self._prove_latest([item for item in items if item.resume])
         return replace(
             proof,
             proven=proof.proven + len(proven),
-            proven_bytes=proof.proven_bytes + sum(one.content.size for one in proven),
+            proven_bytes=proof.proven_bytes + sum(version.content.size for version in proven),
             repaired=proof.repaired + self._repaired,
             kept=proof.kept + len(kept),
             spared=proof.spared + len(items) - len(proven) - len(kept),
@@ -90,13 +90,13 @@ class RestoreVerifier:
         )
 
     async def _prove_latest(self, heads: Sequence[Item]) -> None:
-        found = await self._source.inspect(self._row.name, [item.latest for item in heads], whole=True)
-        for item, there in zip(heads, found, strict=True):
-            if self._source.hidden_by(item, there, self._row):
+        inspected = await self._source.inspect(self._row.name, [item.latest for item in heads], whole=True)
+        for item, actual in zip(heads, inspected, strict=True):
+            if self._source.hidden_by(item, actual, self._row):
                 raise _unproven(item, "is hidden by another version")
-            copied = there.content is not None and there.content.modified != item.content.modified
-            if copied and not there.earlier and not there.touched:
-                await self._checked(item, item.latest, there)
+            copied = actual.content is not None and actual.content.modified != item.content.modified
+            if copied and not actual.earlier and not actual.touched:
+                await self._checked(item, item.latest, actual)
 
     async def _checked(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
         """Returns the version as it was read back, or None where a client changed it during the reading."""
@@ -120,8 +120,8 @@ class RestoreVerifier:
             return await self._repair(item, there)
         raise _unproven(item, what)
 
-    def _may_repair(self, there: InspectedVersion) -> bool:
-        return there.earlier and self._dr.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
+    def _may_repair(self, actual: InspectedVersion) -> bool:
+        return actual.earlier and self._dr.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
 
     async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
         """Writes the saved bytes under the row as it is now, with its tags and its lock, and reads them back."""
@@ -138,9 +138,9 @@ class RestoreVerifier:
         self._repaired += 1
         return await self._checked(item, item.itself, after)
 
-    async def _read_back(self, item: Item, there: InspectedVersion) -> SavedVersion:
+    async def _read_back(self, item: Item, actual: InspectedVersion) -> SavedVersion:
         keys, row, key = self._source.keys, self._row, item.slot.key
-        content, inline = there.content, there.inline
+        content, inline = actual.content, actual.inline
         if content is None:
             raise _unproven(item, "is missing")
         if inline is not None:
@@ -148,15 +148,15 @@ class RestoreVerifier:
         blocks: dict[int, SavedBlock] = {}
 
         async def read(placed: PlacedBlock) -> None:
-            blocks[placed.offset] = await self._block(placed)
+            blocks[placed.offset] = await self._read_block(placed)
 
-        page = there.blocks
+        page = actual.blocks
         while page:
             await for_each_concurrent(page, read, at_once=min(len(page), BLOCKS_AT_ONCE))
             await self._job.report()
             if page[-1].end >= content.size:
                 break
-            query = GetObject(bucket=row.name, key=key, version=there.name, offset=page[-1].end, limit=BLOCKS_A_LOOK)
+            query = GetObject(bucket=row.name, key=key, version=actual.name, offset=page[-1].end, limit=BLOCKS_A_LOOK)
             page = (await self._dr.meta.read(query, deadline=self._dr.deadline())).blocks
         return SavedVersion(
             name=item.saved.name,
@@ -165,7 +165,7 @@ class RestoreVerifier:
             blocks=tuple(blocks[offset] for offset in sorted(blocks)),
         )
 
-    async def _block(self, placed: PlacedBlock) -> SavedBlock:
+    async def _read_block(self, placed: PlacedBlock) -> SavedBlock:
         dr = self._dr
         async with self._budget.holding(placed.content.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
             piece = await payload_codec.read_extent(dr.objects, placed, deadline=dr.deadline(BLOCK_SECONDS))
@@ -180,17 +180,17 @@ class RestoreVerifier:
             )
 
 
-def _has_bytes(item: Item, there: InspectedVersion) -> bool:
+def _has_bytes(item: Item, actual: InspectedVersion) -> bool:
     """Returns whether it is the saved version. Its tags and its lock may have changed since."""
-    found, wanted = there.content, item.content
-    if found is None or there.name != item.slot.name:
+    content, wanted = actual.content, item.content
+    if content is None or actual.name != item.slot.name:
         return False
-    return replace(found, headers=wanted.headers, lock=wanted.lock, sealing=wanted.sealing) == wanted
+    return replace(content, headers=wanted.headers, lock=wanted.lock, sealing=wanted.sealing) == wanted
 
 
-def _has_row(item: Item, there: InspectedVersion) -> bool:
-    found = there.content
-    return found is not None and found.lock == item.content.lock and look_alike(found, item.content)
+def _has_row(item: Item, actual: InspectedVersion) -> bool:
+    content = actual.content
+    return content is not None and content.lock == item.content.lock and look_alike(content, item.content)
 
 
 def _unproven(item: Item, what: str) -> DwError:

@@ -1,4 +1,4 @@
-"""What a repository asks of the place where it lies."""
+"""Defines the interface of a repository's storage backend, called a target."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Target(Protocol):
         ...
 
     async def retain(self, path: str, until_unix_ms: int) -> None:
-        """Has the target keep a file at least until then. It fails if the target has no object lock."""
+        """Locks a file against deletion until the given time. Fails if the target has no object lock."""
         ...
 
     async def hold(self, path: str, *, held: bool) -> None:

@@ -61,7 +61,7 @@ class S3Target:
                 _ = await bucket.put(key, body, precondition=_IF_ABSENT)
             return supported
 
-        async with self._asking(path) as key:
+        async with self._request(path) as key:
             try:
                 if not await bucket.insist(lambda: put_atomically(key)):
                     lock = f"{scratch}lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"
@@ -74,7 +74,7 @@ class S3Target:
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
         wanted = None if (offset, length) == (0, FILE_BYTES_MAX) else ByteRange(start=offset, end=offset + length)
-        async with self._asking(path) as key:
+        async with self._request(path) as key:
             try:
                 reader = await self._bucket.open(key, wanted=wanted)
             except DwError as error:
@@ -91,44 +91,44 @@ class S3Target:
         return b"".join(pieces)
 
     async def exists(self, path: str) -> bool:
-        async with self._asking(path) as key:
+        async with self._request(path) as key:
             return await self._bucket.find(key) is not None
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
         pages = self._bucket.pages(prefix=self._prefix + folder, after=after and self._prefix + after)
         while True:
-            async with self._asking(folder):
+            async with self._request(folder):
                 page = await anext(pages, None)
             if page is None:
                 return
-            for one in page:
-                if not one.key.endswith("/"):  # consoles make such objects to show folders
-                    path = one.key.removeprefix(self._prefix)
-                    yield StoredFile(path=path, size=one.size, modified_unix_ms=one.modified_unix_ms)
+            for entry in page:
+                if not entry.key.endswith("/"):  # consoles make such objects to show folders
+                    path = entry.key.removeprefix(self._prefix)
+                    yield StoredFile(path=path, size=entry.size, modified_unix_ms=entry.modified_unix_ms)
 
     async def delete(self, path: str) -> None:
-        async with self._asking(path) as key:
-            if kept := await self._bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)]):
-                message = f"the target refused to delete {path}: {kept[0].why}"
+        async with self._request(path) as key:
+            if refusals := await self._bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)]):
+                message = f"the target refused to delete {path}: {refusals[0].why}"
                 raise PermissionDenied(
                     "repository.undeleted", message, hint="check the permissions of the remote's access key"
                 )
 
     async def can_retain(self) -> bool:
-        async with self._asking(""):
+        async with self._request(""):
             return await self._bucket.has_object_lock()
 
     async def retain(self, path: str, until_unix_ms: int) -> None:
-        async with self._asking(path) as key:
+        async with self._request(path) as key:
             await self._bucket.retain(key, until_unix_ms)
 
     async def hold(self, path: str, *, held: bool) -> None:
-        async with self._asking(path) as key:
+        async with self._request(path) as key:
             await self._bucket.set_legal_hold(key, held=held)
 
     @asynccontextmanager
-    async def _asking(self, path: str) -> AsyncIterator[str]:
-        """Yields the key of a path. It limits silence, and makes errors name the file."""
+    async def _request(self, path: str) -> AsyncIterator[str]:
+        """Yields a path's S3 key. Times out if no progress is made, and adds the path to errors."""
         try:
             async with limit_silence(CALL_SECONDS):
                 yield self._prefix + path
@@ -148,7 +148,7 @@ class S3Target:
 
 
 class _Pieces:
-    """Sends bytes in small chunks, so that the event loop gets its turns."""
+    """Sends bytes in small chunks, yielding to the event loop between them."""
 
     def __init__(self, pieces: Sequence[bytes]) -> None:
         self.length = sum(map(len, pieces))
@@ -156,8 +156,8 @@ class _Pieces:
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         for piece in self._pieces:
-            for at in range(0, len(piece), CHUNK_BYTES):
-                yield memoryview(piece)[at : at + CHUNK_BYTES]
+            for offset in range(0, len(piece), CHUNK_BYTES):
+                yield memoryview(piece)[offset : offset + CHUNK_BYTES]
                 await asyncio.sleep(0)
 
     def checksum(self) -> None:
@@ -174,7 +174,7 @@ class LockedWrite:
     Hazard: a listing must show every finished write. A paused or slow writer can outlast any expiry, and then replaces
     the file. So a lock may expire only where all writers of a name store the same data.
 
-    Creates one file under the lock whose files begin with `prefix`. `expires` says whether a stale lock is taken.
+    The lock files begin with `prefix`. `expires` allows a stale lock to be broken.
     """
 
     def __init__(self, bucket: HttpBucket, prefix: str, *, expires: bool) -> None:
@@ -207,7 +207,7 @@ class LockedWrite:
         try:
             _ = await self._bucket.put(key, body)
         except DwError as error:
-            if error.code == "remote.unreachable" or error.fields.get("full") or _is_refusal(error):
+            if error.code == "remote.unreachable" or error.fields.get("full") or _is_definite_rejection(error):
                 self._unanswered -= 1
             raise
 
@@ -216,12 +216,12 @@ class LockedWrite:
         self._own.append(key := self._prefix + secrets.token_hex(8))
         _ = await self._bucket.put(key, GivenBody(b"lock"))
         pages = self._bucket.pages(prefix=self._prefix)
-        written = {one.key: one.modified_unix_ms async for page in pages for one in page}
+        written = {lock.key: lock.modified_unix_ms async for page in pages for lock in page}
         if key not in written:
             hint = "use a server with consistent listings, or one that supports If-None-Match on PUT"
             raise Unavailable("repository.bad_answer", "the target does not list a file that it just stored", hint=hint)
-        others = [one for one in written if one not in self._own]
-        if any(written[key] - written[one] <= STALE_SECONDS * 1_000 for one in others):
+        others = [lock for lock in written if lock not in self._own]
+        if any(written[key] - written[lock] <= STALE_SECONDS * 1_000 for lock in others):
             await self._delete(self._own)
             hint = f"try again; the lock expires within {STALE_SECONDS // 60} minutes"
             raise Busy("repository.file_locked", "another writer is creating the same file", hint=hint)
@@ -234,13 +234,13 @@ class LockedWrite:
 
     async def _delete(self, keys: Iterable[str]) -> None:
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
-        if objects and (kept := await self._bucket.delete(objects)):
-            message = f"the target refused to delete a lock file: {kept[0].why}"
+        if objects and (refusals := await self._bucket.delete(objects)):
+            message = f"the target refused to delete a lock file: {refusals[0].why}"
             raise PermissionDenied(
                 "repository.undeleted", message, hint="allow the remote's access key to delete objects under partial/"
             )
 
 
-def _is_refusal(error: DwError) -> bool:
-    """After most statuses from 500 on, the write may still take effect."""
+def _is_definite_rejection(error: DwError) -> bool:
+    """Returns whether the write definitely failed. After most 5xx responses it may still take effect."""
     return error.fields.get("http_status") in range(400, 500) or error.fields.get("s3_code") == "SlowDown"

@@ -30,7 +30,7 @@ class Item:
     slot: Slot
     content: Content
     resume: VersionName | None = None
-    """Only the latest version of a key has this, and it comes last. A walk can go on behind this name."""
+    """The name after which a scan can resume. Only a key's latest version has it, and comes last."""
 
     @property
     def left_out(self) -> bool:
@@ -55,7 +55,7 @@ class Item:
 
     @property
     def weight(self) -> int:
-        """About the bytes that it takes in a command."""
+        """The item's approximate size in a command, in bytes."""
         content = self.content
         texts = len(self.slot.key.encode()) + len(content.headers) + len(content.sealing) + len(content.checksum)
         parts = sum(PART_BYTES + len(part.checksum) for part in content.parts)
@@ -66,14 +66,14 @@ class Item:
 
 
 class Chooser:
-    """Takes versions in the order of their names. It holds one back, however many a key has."""
+    """Selects the versions to restore from a sorted stream, buffering at most one."""
 
     def __init__(self, spec: RestoreSpec) -> None:
         self._spec = spec
         self._newest: SavedVersion | None = None
 
     def take(self, saved: SavedVersion) -> Iterator[Item]:
-        """Yields the items that are certain now."""
+        """Consumes one version, and yields the items whose selection is now decided."""
         name, which = saved.name, self._spec.versions
         if which is VersionChoice.CONFLICTS:
             if is_displaced(name.version):
@@ -103,7 +103,10 @@ class Chooser:
 
 
 def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
-    """Returns the item as the bucket can keep it. Raises InvalidArgument where all versions were asked for in vain."""
+    """Drops the version ID or lock that the bucket cannot store.
+
+    Raises InvalidArgument instead if all versions were requested.
+    """
     unnamed = row.versioning is Versioning.OFF and item.needs_versioning
     if not unnamed and (row.object_lock or item.content.lock == UNLOCKED):
         return item
@@ -118,7 +121,7 @@ def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
 
 
 def check_name(item: Item, *, customers: bool) -> None:
-    """Raises InvalidArgument unless the version can have its new name. `customers`: a customer's key wraps its own."""
+    """Raises InvalidArgument unless the version can have its new name. `customers` means that it uses SSE-C."""
     if not 0 < len(item.slot.key.encode()) <= KEY_BYTES_MAX:
         message = f"the new key of {item} must be 1 to {KEY_BYTES_MAX} bytes long"
         raise InvalidArgument("restore.key_length", message, hint="choose another prefix map")
@@ -128,7 +131,7 @@ def check_name(item: Item, *, customers: bool) -> None:
 
 
 def look_alike(one: Content, other: Content) -> bool:
-    """Returns whether clients get the same from both. Storage classes do not count: lifecycle rules change them."""
+    """Returns whether both look the same to clients, ignoring the storage class, which lifecycle rules change."""
     if (one.size, one.etag, one.checksum, one.marker) != (other.size, other.etag, other.checksum, other.marker):
         return False
     if one.headers == other.headers:
@@ -138,7 +141,7 @@ def look_alike(one: Content, other: Content) -> bool:
 
 
 def laid_out(saved: SavedVersion) -> Iterator[tuple[int, int, SavedBlock]]:
-    """Yields each block behind its offset in the object and the index of its part."""
+    """Yields (offset in the object, part index, block) for each block."""
     sizes, offset, part, end = saved.content.list_sizes, 0, -1, 0
     for block in saved.blocks:
         while offset >= end:

@@ -79,26 +79,26 @@ class RestoreSpec:
 def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
     """Parses a job's arguments. Raises InvalidArgument."""
     if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS}):
-        raise _wrong(f"unknown restore argument {unknown[0][:40]!r}")
-    said = dict.fromkeys((*_FLAGS, *_TEXTS), "") | dict(arguments)
-    if not said["repo"]:
-        raise _wrong("a restore requires a repository")
-    if said["backup"] and said["at"]:
-        raise _wrong("specify a backup or a time, not both")
-    if said["versions"] not in {"", *VersionChoice}:
-        raise _wrong(f"versions must be one of {', '.join(VersionChoice)}")
-    if any(said[name].lower() not in _TRUTHS for name in _FLAGS):
-        raise _wrong(f"{', '.join(_FLAGS)} must each be true or false")
-    scope, target = _scopes(said)
+        raise _invalid_argument(f"unknown restore argument {unknown[0][:40]!r}")
+    values = dict.fromkeys((*_FLAGS, *_TEXTS), "") | dict(arguments)
+    if not values["repo"]:
+        raise _invalid_argument("a restore requires a repository")
+    if values["backup"] and values["at"]:
+        raise _invalid_argument("specify a backup or a time, not both")
+    if values["versions"] not in {"", *VersionChoice}:
+        raise _invalid_argument(f"versions must be one of {', '.join(VersionChoice)}")
+    if any(values[name].lower() not in _TRUTHS for name in _FLAGS):
+        raise _invalid_argument(f"{', '.join(_FLAGS)} must each be true or false")
+    scope, target = _parse_scopes(values)
     return RestoreSpec(
-        repo=said["repo"],
-        backup=said["backup"],
-        at=parse_at(said["at"]),
-        policy=said["policy"],
+        repo=values["repo"],
+        backup=values["backup"],
+        at=parse_at(values["at"]),
+        policy=values["policy"],
         scope=scope,
         target=target,
-        versions=VersionChoice(said["versions"] or VersionChoice.ALL),
-        **{name: _TRUTHS[said[name].lower()] for name in _FLAGS},
+        versions=VersionChoice(values["versions"] or VersionChoice.ALL),
+        **{name: _TRUTHS[values[name].lower()] for name in _FLAGS},
     )
 
 
@@ -109,7 +109,7 @@ def parse_at(text: str) -> Stamp | None:
     try:
         unix_ms = (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)
     except (ValueError, TypeError):
-        raise _wrong(
+        raise _invalid_argument(
             f"invalid time {text[:40]!r}: use `latest` or a time with a zone, like 2026-11-30T21:40:05Z"
         ) from None
     return Stamp(stamp_of(unix_ms + 1) - 1)
@@ -120,19 +120,19 @@ def time_of(stamp: Stamp) -> str:
     return format_instant(stamp_ms(stamp))
 
 
-def _scopes(said: Mapping[str, str]) -> tuple[Scope, Scope]:
-    bucket, prefix = said["bucket"], said["prefix"]
-    if not bucket and (prefix or said["to_bucket"] or said["prefix_map"]):
-        raise _wrong("a prefix, prefix map or destination bucket requires a source bucket")
-    old, sign, new = said["prefix_map"].partition("=")
+def _parse_scopes(values: Mapping[str, str]) -> tuple[Scope, Scope]:
+    bucket, prefix = values["bucket"], values["prefix"]
+    if not bucket and (prefix or values["to_bucket"] or values["prefix_map"]):
+        raise _invalid_argument("a prefix, prefix map or destination bucket requires a source bucket")
+    old, sign, new = values["prefix_map"].partition("=")
     if old and not sign:
-        raise _wrong("a prefix map must have the form OLD=NEW")
+        raise _invalid_argument("a prefix map must have the form OLD=NEW")
     if not prefix.startswith(old) and not old.startswith(prefix):
-        raise _wrong("the prefix map cannot match any key under the prefix")
+        raise _invalid_argument("the prefix map cannot match any key under the prefix")
     prefix = max(prefix, old, key=len)
-    target = Scope(bucket=said["to_bucket"] or bucket, prefix=new + prefix.removeprefix(old))
+    target = Scope(bucket=values["to_bucket"] or bucket, prefix=new + prefix.removeprefix(old))
     return Scope(bucket=bucket, prefix=prefix), target
 
 
-def _wrong(message: str) -> InvalidArgument:
+def _invalid_argument(message: str) -> InvalidArgument:
     return InvalidArgument("restore.arguments", message, hint="see `dwctl restore --help`")
