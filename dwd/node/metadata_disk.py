@@ -19,7 +19,10 @@ from dwd.runtime.workers import WorkerRunner
 
 
 async def start_disk_monitor(context: NodeContext, tasks: Tasks) -> DiskMonitor:
-    """Call it before anything is written: on a full disk, it frees the space for the start. Raises DwError."""
+    """Starts to monitor the metadata disk. Raises DwError.
+
+    Call it before any write: on a full disk, it frees the space that the start needs.
+    """
     disk = DiskMonitor(partial(context.files.free_bytes, context.paths.data), OsFiles(), context.paths.ballast)
     await disk.refresh(starting=True)
     _ = tasks.spawn(disk.run(), name="metadata disk")
@@ -29,12 +32,12 @@ async def start_disk_monitor(context: NodeContext, tasks: Tasks) -> DiskMonitor:
 def follow_disk(
     disk: DiskMonitor, context: NodeContext, log: RaftLog, metadata: Metadata, workers: WorkerRunner
 ) -> Callable[[], None]:
-    """Starts the disk's workers, and passes each measurement on until the result is called."""
+    """Starts the disk's workers and forwards each free-space measurement. Returns a function that unsubscribes."""
     host, databases = metadata.host, metadata.databases
     report = DiskReportWorker(context.identity.node_id, disk, metadata.client, host, context.clock)
     vacuum = VacuumWorker(disk, host, databases)
 
-    def pass_on() -> None:
+    def forward_measurement() -> None:
         log.fit(disk.free)
         databases.fit(disk.free)
         host.note_full(disk.why_full())
@@ -45,4 +48,4 @@ def follow_disk(
 
     workers.add(report)
     workers.add(vacuum)
-    return disk.watch(pass_on)
+    return disk.watch(forward_measurement)

@@ -1,4 +1,4 @@
-"""Connects this node with the others: channels lead out, one gRPC server takes calls in, membership judges both."""
+"""Connects this node to its peers: outgoing channels, one gRPC server, and the membership that authorizes both."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Network:
-    """The server is started by `Listeners`, once every service is registered."""
+    """The node's RPC components. `Listeners` starts the server once every service is registered."""
 
     membership: Membership
     routes: Routes
@@ -65,11 +65,11 @@ class Network:
     @classmethod
     @asynccontextmanager
     async def open(cls, node_context: NodeContext) -> AsyncIterator[Network]:
-        own = node_context.identity.node_id
-        whereabouts = AddressTable(own, node_context.files, node_context.paths.addresses, node_context.clock)
-        membership = Membership(own, load_peers(node_context.files, node_context.paths), whereabouts.hints)
-        async with node_context.ports.ways(own, membership) as ways:
-            network = cls._over(ways, node_context, membership, whereabouts)
+        node_id = node_context.identity.node_id
+        address_table = AddressTable(node_id, node_context.files, node_context.paths.addresses, node_context.clock)
+        membership = Membership(node_id, load_peers(node_context.files, node_context.paths), address_table.hints)
+        async with node_context.ports.ways(node_id, membership) as directory:
+            network = cls._assemble(directory, node_context, membership, address_table)
             unwatch = OPERATORS_LEFT.watch(lambda: _operators_left(membership, node_context.clock.unix_ms()))
             unwatch_detours = DETOURS.watch(lambda: _detours(network.routes.detours(), membership))
             try:
@@ -84,15 +84,15 @@ class Network:
                 await network.routes.close()
 
     @classmethod
-    def _over(
-        cls, ways: Directory, node_context: NodeContext, membership: Membership, whereabouts: AddressTable
+    def _assemble(
+        cls, directory: Directory, node_context: NodeContext, membership: Membership, address_table: AddressTable
     ) -> Network:
-        """Put the parts together. `ways` says where to dial a node, `membership` who may call."""
+        """Builds the components. `directory` gives the addresses to dial, and `membership` decides who may call."""
         bounds = node_context.settings.limits
         routes = Routes(
-            whereabouts.node,
+            address_table.node,
             node_context.identity.credential,
-            ways,
+            directory,
             members=membership.committed,
             clock=node_context.clock,
         )
@@ -115,27 +115,27 @@ class Network:
             routes=routes,
             channels=channels,
             server=server,
-            bulk=_bulk_listener(node_context),
+            bulk=_make_bulk_listener(node_context),
             dialer=BulkDialer(channels, node_context.settings.rpc.bulk, node_context.ports.detour),
             certificate=NodeCertificate(
                 node_context.paths.identity, node_context.identity, node_context.clock, server, channels
             ),
-            whereabouts=whereabouts,
-            telling=GrpcGossip(channels, whereabouts, node_context.clock),
+            whereabouts=address_table,
+            telling=GrpcGossip(channels, address_table, node_context.clock),
         )
         if network.bulk is not None:
             network.certificate.also_show(network.bulk)
         network.telling.register(network.server)
-        RoutingService(ways, partial(routes.suspect, suddenly=True, tells=False)).register(server)
+        RoutingService(directory, partial(routes.suspect, suddenly=True, tells=False)).register(server)
         return network
 
     async def require_alone(self) -> None:
         """Refuse to run twice: raises Conflict when this node answers where it was before
         (`dwd.net.discovery.duplicate_check`).
         """
-        own = self.whereabouts.node
-        known = (self.whereabouts.before, self.membership.committed().get(own, ""))
-        await require_no_duplicate(self.telling, own, (place for place in known if place))
+        node_id = self.whereabouts.node
+        addresses = (self.whereabouts.before, self.membership.committed().get(node_id, ""))
+        await require_no_duplicate(self.telling, node_id, (address for address in addresses if address))
 
     async def require_compatible_peers(self, node_context: NodeContext) -> None:
         """Raises VersionRefused when a running node is more than one series older than this one."""
@@ -144,37 +144,40 @@ class Network:
         await require_compatible_peers(self.channels, peers, marker.version)
 
     def introduce(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:
-        """Take over where nodes are from one that brings a replica here: control may come from a node that joined
-        after this one, whose address is known from nowhere else.
+        """Learns node addresses from a peer that sends a replica here.
+
+        The control group may come from a node that joined after this one, whose address is otherwise unknown.
         """
         if self.membership.introduce(addresses):
             save_peers(node_context.files, node_context.paths, self.membership.committed())
 
     def follow(self, node_context: NodeContext, view: ControlView, freshness: Freshness) -> None:
-        """Take addresses, members and operators from control, now and whenever it changes; who was removed or revoked
-        is cut off. What operators ask is admitted while `freshness` says that the copy may be gone by.
-        """
-        known = dict(self.membership.committed())
+        """Keeps addresses, members and operators in sync with the control group.
 
-        def changed() -> None:
-            nonlocal known
+        Removed nodes and revoked operators are disconnected. Operators' requests are admitted only while `freshness`
+        considers the local replica current.
+        """
+        saved_addresses = dict(self.membership.committed())
+
+        def apply_changes() -> None:
+            nonlocal saved_addresses
             topology = view.topology_or_none()
             if topology is None:
                 return
             for node in self.membership.update(topology):
                 self._cut_off(node)
             addresses = dict(self.membership.committed())
-            if addresses != known:
-                known = addresses
+            if addresses != saved_addresses:
+                saved_addresses = addresses
                 save_peers(node_context.files, node_context.paths, addresses)
             if self.membership.admit_operators(view.operators()):
-                ended = self.server.close_denied()
-                if ended:
-                    _log.info("closed the streams of operators who no longer have access", streams=ended)
+                closed_streams = self.server.close_denied()
+                if closed_streams:
+                    _log.info("closed the streams of operators who no longer have access", streams=closed_streams)
 
         self.membership.go_by(freshness.require)
-        view.watch(changed)
-        changed()
+        view.watch(apply_changes)
+        apply_changes()
 
     def _cut_off(self, node: NodeId) -> None:
         _log.info("node is no longer a member", peer=hex_id(node))
@@ -182,7 +185,7 @@ class Network:
         self.server.close_peer(node)
 
 
-def _bulk_listener(node_context: NodeContext) -> BulkListener | None:
+def _make_bulk_listener(node_context: NodeContext) -> BulkListener | None:
     rpc = node_context.settings.rpc
     if rpc.bulk is BulkMode.OFF:
         return None
@@ -193,7 +196,7 @@ def _bulk_listener(node_context: NodeContext) -> BulkListener | None:
 
 
 def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:
-    """Returns how long each operator's certificate lasts, where its end is known."""
+    """Returns the seconds until each operator's certificate expires, if its expiry is known."""
     rows = membership.operators_in_force()
     return [((row.expires_unix_ms - now_ms) / 1000, {"operator": row.name}) for row in rows if row.expires_unix_ms]
 

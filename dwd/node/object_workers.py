@@ -1,4 +1,4 @@
-"""Workers that do with objects what their buckets ask for: lifecycle rules, storage classes, messages to webhooks."""
+"""Creates the workers for lifecycle rules, storage class transitions and webhook notifications."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def lifecycle_workers(
     clock: Clock,
     passes: Passes | None = None,
 ) -> tuple[Worker, ...]:
-    """Each of them rests on nodes that lead no shard."""
+    """Returns the lifecycle and tiering workers. They are idle on nodes that lead no shard."""
     return (
         LifecycleWorker(meta=meta, clock=clock),
         ClassWorker(meta=meta, catalogue=catalogue, store=store, clock=clock),
@@ -47,8 +47,8 @@ def lifecycle_workers(
 
 def notification_workers(context: NodeContext, meta: MetaClient, tasks: Tasks) -> tuple[Worker, ...]:
     disk = partial(context.files.free_bytes, context.paths.data)
-    room = DiskBudget(node=context.identity.node_id, meta=meta, disk=disk, clock=context.clock)
-    outbox = OutboxWorker(meta=meta, clock=context.clock, room=room)
+    budget = DiskBudget(node=context.identity.node_id, meta=meta, disk=disk, clock=context.clock)
+    outbox = OutboxWorker(meta=meta, clock=context.clock, room=budget)
     _ = tasks.spawn(outbox.export(), name="outbox gauges")
     sender = NotifyWorker(
         meta=meta,
@@ -62,10 +62,10 @@ def notification_workers(context: NodeContext, meta: MetaClient, tasks: Tasks) -
 
 
 def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | None]:
-    """Returns what finds a webhook among the remotes, by REMOTE or REMOTE/PATH."""
+    """Returns a function that looks up a webhook among the remotes, by REMOTE or REMOTE/PATH."""
     ring = keyring.for_purpose(PURPOSE)
 
-    def webhook_of(name: str) -> Webhook | None:
+    def find_webhook(name: str) -> Webhook | None:
         remote, _, path = name.partition("/")
         row = view.remote(remote)
         if row is None or not row.endpoint:
@@ -73,4 +73,4 @@ def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | N
         secret = decrypt_remote_keys(ring, remote, row.sealed_keys)[0] if row.source is KeySource.STORED else ""
         return Webhook(name=name, url=f"{row.endpoint}/{path}", authority=row.authority, secret=secret)
 
-    return webhook_of
+    return find_webhook

@@ -1,4 +1,4 @@
-"""The object API of a node: what its listeners serve, and its jobs use."""
+"""Sets up the object API that a node's listeners and jobs share."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _log = structlog.get_logger("dwd.node")
 def block_store(
     process: ProcessContext, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, tiers: RemoteTiers
 ) -> ErasureBlockStore:
-    """Make the block store as the settings say."""
+    """Creates the block store from the settings."""
     return ErasureBlockStore(
         topology=topology,
         fragments=router,
@@ -60,12 +60,12 @@ def limit_upload_memory(settings: Settings) -> None:
 
 @asynccontextmanager
 async def open_objects(process: ProcessContext, meta: MetaClient, store: ErasureBlockStore) -> AsyncIterator[Context]:
-    """Put together what the object API of this node works with: requests and jobs share its memory."""
+    """Opens the context of this node's object API. Requests and jobs share its memory budgets."""
     limit_upload_memory(process.settings)
     get_token = SharedLogins(meta, process.keyring, process.clock).get_token
     hashing = started_pool(HASH_THREADS, "dwd-hash")
     try:
-        async with Tasks("objects", _read_failed) as tasks:
+        async with Tasks("objects", _log_read_ahead_failure) as tasks:
             yield (
                 Context(
                     meta=meta,
@@ -89,7 +89,7 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
         hashing.shutdown(wait=False, cancel_futures=True)
 
 
-def _read_failed(name: str, error: BaseException) -> None:
-    """Log a block that could not be read ahead, if that is a defect: whoever streams the object is told anyway."""
+def _log_read_ahead_failure(name: str, error: BaseException) -> None:
+    """Logs a read-ahead failure only if it is a bug. The reader of the object receives the error in any case."""
     if not isinstance(error, DwError):
         _log.error("read-ahead failed", task=name, exc_info=error)

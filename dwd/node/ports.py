@@ -1,7 +1,7 @@
-"""Everything outside of its own process that a node touches, and that another host may put something in place of.
+"""The node's external dependencies, which an embedding program can replace.
 
-The defaults are the real ones. `dwd.testing.daemon` gives disks that are full, clocks that are wrong and ways that are
-cut instead; the node does not know.
+The defaults are the real ones. `dwd.testing.daemon` substitutes full disks, skewed clocks and network partitions
+without the node's knowledge.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles
 
 Ways = Callable[[NodeId, Directory], AbstractAsyncContextManager[Directory]]
-"""Given the own id and where nodes are, yields the addresses to dial in order to reach them."""
+"""Takes this node's ID and the nodes' addresses, and yields the addresses to dial for them."""
 
 
 @frozen
@@ -39,21 +39,24 @@ class Disk:
 
 @asynccontextmanager
 async def straight(_own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
-    """Dial every node where it is."""
+    """Yields the directory unchanged, so that every node is dialed directly."""
     yield directory
 
 
 @frozen
 class Ports:
-    """`ways` is entered before anything is dialled and left after the last channel is closed."""
+    """The replaceable dependencies of a node.
+
+    `ways` is entered before the first dial, and exited after the last channel is closed.
+    """
 
     disk: Disk = field(default_factory=lambda: Disk(files=OsFiles()))
     clock: Clock = field(default_factory=SystemClock)
     ways: Ways = straight
     detour: Detour | None = None
-    """Does for bulk lanes what `ways` does for gRPC."""
+    """Redirects bulk connections, as `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments
-    """Makes what serves the fragments on this node's own devices."""
+    """Creates the service for the fragments on this node's own devices."""
     device_module: tuple[str, ...] = ("dwd.node.device_processes",)
     """The module that runs the process of a device, and its first arguments."""
     alert_rules: RuleSource = field(default_factory=RuleSource)

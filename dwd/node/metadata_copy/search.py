@@ -1,4 +1,4 @@
-"""Finds the copies on a stopped node's devices, and keeps the node from starting without metadata that they have."""
+"""Finds the metadata copies on a stopped node's devices, and refuses a start if metadata must be restored first."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
     if has_identity and stored_groups(files, paths.groups):
         return
     for device, manifest in _find_usable(settings, files, CALL_SECONDS).items():
-        if not has_identity or (manifest.groups and not _is_of_peer(manifest, paths)):
+        if not has_identity or (manifest.groups and not _belongs_to_peer(manifest, paths)):
             lost = f"{paths.data} contains no metadata" if has_identity else f"{paths.identity} contains no identity"
             key = "" if has_identity else f" --key FILE` with your copy of `{identities.SEALING_FILE}"
             raise SafetyRefused(
@@ -113,7 +113,10 @@ def describe_outdated(paths: Paths, device: Path) -> SafetyRefused:
 
 
 def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
-    """A disk may come from another node, so a manifest supersedes only the copies of its own node."""
+    """Returns the manifests that can be restored, newest first.
+
+    A disk may come from another node, so a manifest supersedes only the copies of its own node.
+    """
     manifests, _ = find_manifests(settings, files, seconds)
     usable, superseded = {}, set[NodeId]()
     for device in sort_newest_first(manifests):
@@ -125,6 +128,6 @@ def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path,
     return usable
 
 
-def _is_of_peer(manifest: Manifest, paths: Paths) -> bool:
+def _belongs_to_peer(manifest: Manifest, paths: Paths) -> bool:
     identity = identities.load(paths.identity, clock=SystemClock(), although_expired=True)
     return manifest.cluster == identity.cluster_id and manifest.node != identity.node_id

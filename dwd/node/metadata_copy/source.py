@@ -37,7 +37,7 @@ REPLICATING_NODES_MIN = 3
 
 @frozen
 class Cut:
-    """The node's state at one instant, which a copy is to reach. `Manifest` describes the common fields."""
+    """The node's state at one instant, which a copy catches up to. `Manifest` describes the common fields."""
 
     monotonic: float
     unix_ms: int
@@ -58,14 +58,14 @@ class Cut:
 
 @frozen
 class PinnedDatabase:
-    """A database file that does not change for now."""
+    """A database file that does not change while it is pinned."""
 
     file: File
     size: int
     position: SnapshotMeta
 
     def read(self, offset: int, length: int) -> bytes:
-        """Blocks. Raises Corrupt, StorageFailed."""
+        """Reads a range of the file with blocking I/O. Raises Corrupt or StorageFailed."""
         length = min(length, self.size - offset)
         pages = self.file.read_at(offset, length)
         if len(pages) != length:
@@ -107,7 +107,7 @@ class CopySource:
 
     @asynccontextmanager
     async def pin(self, group: GroupId) -> AsyncIterator[PinnedDatabase]:
-        """Holds the group's database file still. Raises Busy, NotFound, Unavailable, Corrupt, StorageFailed."""
+        """Keeps the group's database file from changing. Raises Busy, NotFound, Unavailable, Corrupt, StorageFailed."""
         async with self._pinning:
             connection, pinned = await self.host.examine(group, partial(self._begin_read, group))
             try:

@@ -1,4 +1,4 @@
-"""One device as a place for the copy: runs its writer in the background, and retries after failures."""
+"""Keeps the metadata copy on one device: runs its writer in the background, and retries after failures."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class _Activity:
 
 
 class CopyTarget:
-    """No method waits for the disk. `on_progress` is called whenever a background task ends."""
+    """Manages the copy on one device without waiting for the disk. Calls `on_progress` when a task ends."""
 
     def __init__(
         self,
@@ -106,7 +106,7 @@ class CopyTarget:
 
     @property
     def is_out_of_space(self) -> bool:
-        """The copy cannot advance, because its entries do not fit, or a snapshot that it must have first."""
+        """Whether the copy is stuck because its log entries or a required snapshot do not fit."""
         return isinstance(self.error, NoSpace) and (not self.is_following or self.logged_at > self.committed_at)
 
     def load(self) -> None:
@@ -115,7 +115,7 @@ class CopyTarget:
             self._start(self._update, self._load())
 
     def follow(self, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
-        """Starts whatever brings the copy closer to the cut."""
+        """Starts the next write or snapshot that brings the copy up to `cut`."""
         writer = self._writer
         if writer is None or not self._update.is_ready(cut.monotonic):
             return

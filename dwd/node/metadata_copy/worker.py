@@ -1,4 +1,4 @@
-"""Chooses the devices that keep the copy, hands them a cut every second, and lets other work wait for the copy."""
+"""Chooses the devices that keep the metadata copy, updates them every second, and lets other work wait for them."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ OpenDevices = Callable[[], Sequence[OwnDevice]]
 
 
 class MetadataCopy:
-    """Worker "metadata.copy"."""
+    """The worker that copies unreplicated metadata to the node's data devices."""
 
     name = "metadata.copy"
 
@@ -92,7 +92,7 @@ class MetadataCopy:
 
     @property
     def quiet_seconds(self) -> float:
-        """A copy that is in use proves every second that it is current."""
+        """How long the worker may sleep. It is 0 while a copy is in use, because that is checked every second."""
         is_unneeded = all(target.scope is not None and not target.is_active for target in self._known.values())
         return UNTIL_CHANGE if is_unneeded and self.idle_seconds == UNNEEDED_TICK_SECONDS else 0.0
 
@@ -101,7 +101,7 @@ class MetadataCopy:
         return Progress.IDLE
 
     async def flush(self, seconds: float = LOSS_SECONDS_MAX) -> None:
-        """Waits until every working copy has the entries applied so far, or the time is up. Call it before they go."""
+        """Waits up to `seconds` until every working copy has the applied entries. Call it before compacting the log."""
         now = self._clock.monotonic()
         await self._wait(lambda: all(target.logged_at >= now for target in self._list_following()), now, seconds)
 
@@ -236,7 +236,7 @@ class MetadataCopy:
         if is_opening and cut.monotonic - self._context.started < LATE_DEVICES_SECONDS:
             wanted = 1
         while spare and len(healthy) < wanted:
-            spare.sort(key=lambda target: any(target.file_system == other.file_system for other in healthy))
+            spare.sort(key=lambda target: any(target.file_system == chosen.file_system for chosen in healthy))
             healthy.append(spare[0])
             keepers.append(spare.pop(0))
         return keepers

@@ -1,4 +1,4 @@
-"""Tells builds apart. A daemon and its workers must be the same one, so their messages need no versions."""
+"""Identifies builds. A daemon and its workers must run the same build, so their messages need no versions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.runtime.processes import die_with_parent
 
 
 def join_daemon(build: str) -> None:
-    """Ties this process to the daemon that started it, and exits if that is of another build."""
+    """Makes this process die with its daemon, and exits now if the daemon runs another build."""
     die_with_parent()
     if build != build_on_disk():
         sys.exit(Exit.CONFLICT)

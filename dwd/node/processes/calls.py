@@ -1,8 +1,8 @@
-"""Calls between a daemon and one of its processes, as an exchange over a pair of Unix sockets that has no name.
+"""Carries calls between a daemon and a child process over an unnamed pair of Unix sockets.
 
     request    [verb u8][subject u64][seconds left f64][traced u8][payload], big-endian
-    answer     [0][payload] or [1][an error, as dwd.base.wire has it]; in front of either may stand
-               [2][length u32][spans, as dwd.runtime.observability.tracing has them]
+    answer     [0][payload] or [1][an error, as dwd.base.wire encodes it]; either may be preceded by
+               [2][length u32][spans, as dwd.runtime.observability.tracing encodes them]
 
 The subject is a group, or the number of a request. Each direction has its own pair of sockets.
 """
@@ -35,9 +35,9 @@ from dwd.runtime.tasks import Tasks
 
 CALL_SECONDS = 30.0
 GRACE_SECONDS = 1.0
-"""A caller waits so much beyond its deadline, because the other side knows better what became of the call."""
+"""How long a caller waits past its deadline, because the other side knows the call's outcome better."""
 STALL_SECONDS = 3_600.0
-"""Whether a process is wedged is for its supervisor to say, and not for a stream."""
+"""This is long because the supervisor detects hung processes, so streams need not."""
 CALLS_MAX = 8_192
 WINDOW_BYTES = 256 * MIB
 
@@ -70,9 +70,9 @@ class Verb(IntEnum):
     WAKE = auto()
 
 
-_CHANGING = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})
+_MUTATING_VERBS = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})
 _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Verb.ANSWER)}
-"""The calls that are traced. A read round serves many requests, and what is passed on takes many calls."""
+"""The calls that are traced. Read rounds serve many requests, and forwarded requests take many calls, so neither is."""
 
 
 @frozen(kw_only=False)
@@ -93,10 +93,15 @@ class IpcClient:
     def __init__(self, carrier: SocketCarrier, clock: Clock, tasks: Tasks) -> None:
         self._clock = clock
         limits = ClientLimits(waiting_max=CALLS_MAX, queued_bytes_max=WINDOW_BYTES, window_bytes=WINDOW_BYTES)
-        self._asker: RpcClient[Pieces, memoryview, Verb, Buffer] = RpcClient(
-            lambda: carrier, BatchCodec(), clock, unanswered=_unanswered, limits=limits, stall_seconds=STALL_SECONDS
+        self._rpc: RpcClient[Pieces, memoryview, Verb, Buffer] = RpcClient(
+            lambda: carrier,
+            BatchCodec(),
+            clock,
+            unanswered=_make_no_answer_error,
+            limits=limits,
+            stall_seconds=STALL_SECONDS,
         )
-        self.over = tasks.spawn(self._asker.run(tasks), name="line")
+        self.over = tasks.spawn(self._rpc.run(tasks), name="line")
 
     async def call(
         self, verb: Verb, subject: int = 0, payload: Buffer = b"", *, deadline: float | None = None
@@ -107,7 +112,7 @@ class IpcClient:
         with tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext() as span:
             request = (_HEAD.pack(verb, subject, seconds, span is not None), payload)
             until = now + seconds + GRACE_SECONDS
-            answer = await self._asker.ask(request, size=size_of(request), deadline=until, tag=verb)
+            answer = await self._rpc.ask(request, size=size_of(request), deadline=until, tag=verb)
         if span is not None and answer[0] == _TRACED:
             end = _SPANS.size + _SPANS.unpack_from(answer)[1]
             span.adopt(bytes(answer[_SPANS.size : end]))
@@ -122,13 +127,13 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 
     async def answer(request: memoryview) -> Pieces:
         verb, subject, seconds, traced = _HEAD.unpack_from(request)
-        called = IpcCall(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
+        ipc_call = IpcCall(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
         if not traced:
-            return _DONE, await handlers[verb](called)
+            return _DONE, await handlers[verb](ipc_call)
         recording = tracing.Recording(clock, _SPAN_NAMES[verb])
         try:
             with recording:
-                pieces: Pieces = (_DONE, await handlers[verb](called))
+                pieces: Pieces = (_DONE, await handlers[verb](ipc_call))
         except DwError as error:
             pieces = _Rules().refusal(request, error)
         spans = recording.encode()
@@ -149,7 +154,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
 
 
 def log_defect(task: str, error: BaseException) -> None:
-    """Logs a task that failed by a bug. Whoever waits for a task deals with its other errors."""
+    """Logs a task that failed because of a bug. The code that awaits the task handles its other errors."""
     if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
         _log.error("a task between the daemon and one of its processes failed", task=task, exc_info=error)
 
@@ -173,6 +178,8 @@ class _Rules:
         )
 
 
-def _unanswered(asked: Pending[Pieces, Verb, Any], why: DwError) -> DwError:
-    kind = OutcomeUnknown if asked.sent and asked.tag in _CHANGING else Unavailable
-    return kind("gateway.no_answer", f"a process on this node did not respond: {why.message}", hint="try another node")
+def _make_no_answer_error(pending: Pending[Pieces, Verb, Any], cause: DwError) -> DwError:
+    error_class = OutcomeUnknown if pending.sent and pending.tag in _MUTATING_VERBS else Unavailable
+    return error_class(
+        "gateway.no_answer", f"a process on this node did not respond: {cause.message}", hint="try another node"
+    )

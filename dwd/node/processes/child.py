@@ -24,7 +24,10 @@ EXIT_SECONDS = 2.0
 
 
 class ChildProcess(ABC):
-    """`active` counts its requests, and `leaving` says that it got SIGTERM, both as of the last heartbeat."""
+    """A supervised process.
+
+    `active` counts its requests, and `leaving` says that it got SIGTERM, both as of the last heartbeat.
+    """
 
     def __init__(self, process: subprocess.Popen[bytes], line: IpcClient, clock: Clock, drain_seconds: float) -> None:
         self._process, self._clock, self._drain_seconds = process, clock, drain_seconds
@@ -34,10 +37,10 @@ class ChildProcess(ABC):
 
     @abstractmethod
     async def heartbeat(self) -> None:
-        """Sends the daemon's state and takes the report of the process. Raises Unavailable once that is gone."""
+        """Sends the daemon's state and collects the process's report. Raises Unavailable if the process is gone."""
 
     def is_resting(self) -> bool:
-        """Returns whether a heartbeat would have nothing to tell and nothing to collect."""
+        """Returns whether a heartbeat would have nothing to send and nothing to collect."""
         return False
 
     async def drain(self) -> None:
@@ -47,11 +50,11 @@ class ChildProcess(ABC):
                 _ = await self.line.call(Verb.DRAIN, deadline=self._clock.monotonic() + self._drain_seconds)
                 await self.heartbeat()
             _ = self.gone.cancel()
-            _ = await _exit_code(self._process)
+            _ = await _wait_for_exit(self._process)
 
     async def fate(self) -> str:
         """Describes what happened to a process whose heartbeat failed."""
-        code = await _exit_code(self._process)
+        code = await _wait_for_exit(self._process)
         if code is None:
             return "did not respond to a heartbeat"
         if code == NO_MEMORY:
@@ -64,12 +67,12 @@ class ChildProcess(ABC):
 
 
 async def socket_pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.socket]:
-    """Returns the daemon's end and that of the process."""
-    own, other = socket.socketpair()
-    stack.callback(other.close)
-    carrier = await SocketCarrier.over(own)
+    """Creates a socket pair, and returns the daemon's end and the child's end."""
+    daemon_end, child_end = socket.socketpair()
+    stack.callback(child_end.close)
+    carrier = await SocketCarrier.over(daemon_end)
     stack.callback(carrier.cut)
-    return carrier, other
+    return carrier, child_end
 
 
 def spawn(stack: AsyncExitStack, module: Sequence[str], build: str, *descriptors: int) -> subprocess.Popen[bytes]:
@@ -84,12 +87,12 @@ def spawn(stack: AsyncExitStack, module: Sequence[str], build: str, *descriptors
         env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
         start_new_session=True,  # Ctrl-C is for the daemon, which drains its processes
     )
-    stack.push_async_callback(_exit_code, process)
+    stack.push_async_callback(_wait_for_exit, process)
     stack.callback(process.kill)
     return process
 
 
-async def _exit_code(process: subprocess.Popen[bytes]) -> int | None:
+async def _wait_for_exit(process: subprocess.Popen[bytes]) -> int | None:
     with suppress(subprocess.TimeoutExpired):
         return await asyncio.to_thread(process.wait, EXIT_SECONDS)
     return None

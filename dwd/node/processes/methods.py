@@ -19,10 +19,13 @@ _JSON = ConfigDict(ser_json_bytes="hex", val_json_bytes="hex", ser_json_inf_nan=
 
 
 async def invoke(line: IpcClient, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
-    """Raises what the method raises, and Unavailable. It has no deadline, because a process that hangs is killed."""
-    given, returned = _adapters(method)
-    payload = method.__name__.encode() + b" " + given.dump_json(arguments)
-    result: R = returned.validate_json(await line.call(Verb.METHOD, 0, payload, deadline=math.inf))[0]
+    """Calls `method` in the other process. Raises what the method raises, or Unavailable.
+
+    There is no deadline, because a process that hangs is killed.
+    """
+    arguments_adapter, result_adapter = _make_adapters(method)
+    payload = method.__name__.encode() + b" " + arguments_adapter.dump_json(arguments)
+    result: R = result_adapter.validate_json(await line.call(Verb.METHOD, 0, payload, deadline=math.inf))[0]
     return result
 
 
@@ -32,15 +35,18 @@ def handlers_of(target: object) -> Handlers:
     async def handle(call: IpcCall) -> bytes:
         name, _, arguments = call.payload.partition(b" ")
         method = getattr(type(target), name.decode())
-        given, returned = _adapters(method)
-        return returned.dump_json((await method(target, *given.validate_json(arguments)),))
+        arguments_adapter, result_adapter = _make_adapters(method)
+        return result_adapter.dump_json((await method(target, *arguments_adapter.validate_json(arguments)),))
 
     return {Verb.METHOD: handle}
 
 
 @cache
-def _adapters(method: Callable[..., object]) -> tuple[TypeAdapter[Any], TypeAdapter[Any]]:
-    """Both are of tuples, because pydantic takes a configuration for a dataclass only inside another type."""
-    *given, returned = get_type_hints(method).values()
-    shapes: list[Any] = [GenericAlias(tuple, tuple(given)), GenericAlias(tuple, (returned,))]
+def _make_adapters(method: Callable[..., object]) -> tuple[TypeAdapter[Any], TypeAdapter[Any]]:
+    """Returns the JSON adapters for a method's arguments and result.
+
+    Both wrap tuples, because pydantic accepts a configuration for a dataclass only inside another type.
+    """
+    *argument_types, result_type = get_type_hints(method).values()
+    shapes: list[Any] = [GenericAlias(tuple, tuple(argument_types)), GenericAlias(tuple, (result_type,))]
     return TypeAdapter(shapes[0], config=_JSON), TypeAdapter(shapes[1], config=_JSON)
