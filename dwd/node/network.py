@@ -130,9 +130,7 @@ class Network:
         return network
 
     async def require_alone(self) -> None:
-        """Refuse to run twice: raises Conflict when this node answers where it was before
-        (`dwd.net.discovery.duplicate_check`).
-        """
+        """Raises Conflict if this node already runs at a previous address (`dwd.net.discovery.duplicate_check`)."""
         node_id = self.whereabouts.node
         addresses = (self.whereabouts.before, self.membership.committed().get(node_id, ""))
         await require_no_duplicate(self.telling, node_id, (address for address in addresses if address))

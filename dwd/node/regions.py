@@ -1,6 +1,6 @@
-"""A node as part of a region: its links to the other regions, and all that works over them.
+"""Sets up a node's links to other regions, and the workers and handlers that use them.
 
-Outside of a federation none of it runs. The workers start when control gets its first charter.
+Nothing runs outside a federation. The workers start when the control group gets its first federation configuration.
 """
 
 from __future__ import annotations
@@ -78,12 +78,12 @@ from dwd.runtime.workers import WorkerRunner
 
 
 class NodeRegions:
-    """Everything is built before the listener starts, since each part registers what it answers."""
+    """The node's cross-region components. They register handlers, so they are built before the listener starts."""
 
     forwarding: Forwarding
     """Made by `open`."""
     listen: Callable[[], Awaitable[None]]
-    """Listens for other regions, where the settings say so. Raises Unavailable when the port is taken."""
+    """Starts the listener for other regions, if one is configured. Raises Unavailable if the port is taken."""
     _address = ""
 
     def __init__(
@@ -143,10 +143,12 @@ class NodeRegions:
             leaving=DropCopiesKind(meta=meta, links=current, clock=clock),
             warnings=self._warnings,
         )
-        self._make_others(objects, links, ring, purged, current)
+        self._build_internal_parts(objects, links, ring, purged, current)
 
-    def _make_others(self, objects: Context, links: Links, ring: Keyring, purged: Links, current: Links) -> None:
-        """Makes the workers and the answering parts that the admin API does not use."""
+    def _build_internal_parts(
+        self, objects: Context, links: Links, ring: Keyring, purged: Links, current: Links
+    ) -> None:
+        """Builds the workers and request handlers that the admin API does not use."""
         meta, clock, sender = objects.meta, objects.clock, self.context.sender
         confirmed = self._watermarks.require_confirmed
         self._resolver = Resolver(objects, self.context.webhooks, self._watermarks.require_caught_up)
@@ -180,7 +182,7 @@ class NodeRegions:
     async def open(
         cls, node_context: NodeContext, network: Network, objects: Context, tasks: Tasks, workers: WorkerRunner
     ) -> AsyncIterator[NodeRegions]:
-        """Call `listen` once the features have added their checks and handlers."""
+        """Builds the links and components. Call `listen` once the features have added their checks and handlers."""
         listen, view = node_context.settings.listen.regions, objects.meta.view
         links = GrpcLinks(
             listen="" if listen is None else str(listen),
@@ -222,22 +224,24 @@ class NodeRegions:
             self._address = str(replace(address, port=port))
 
     def start(self, jobs: JobStore | None = None) -> None:
-        """Sets the workers to work as soon as this cluster is a region. Without `jobs` no copies are dropped."""
-        self._once(lambda _: True, self._begin)
+        """Starts the workers once this cluster is in a federation. Without `jobs`, no copies are dropped."""
+        self._run_once_when(lambda _: True, self._begin)
         if jobs is not None:
             objects = self.context.objects
             left = LeftBuckets(meta=objects.meta, kind=self.context.leaving, jobs=jobs, clock=objects.clock)
-            self._once(lambda _: True, partial(self._workers.add, left))
-        self._once(lambda known: bool(known.charter.pacts), partial(self._workers.add, self._votes, pace=PACE_FULL))
+            self._run_once_when(lambda _: True, partial(self._workers.add, left))
+        self._run_once_when(
+            lambda federation: bool(federation.charter.pacts), partial(self._workers.add, self._votes, pace=PACE_FULL)
+        )
 
     async def await_first_check(self) -> None:
-        """Returns once this node has asked the other regions, if any, whether its disks are old. Raises Unavailable."""
+        """Waits until this node has asked the other regions whether its disks were rolled back. Raises Unavailable."""
         if self._view.federation() is not None:
             clock = self.context.objects.clock
             await self.context.objects.regions.await_first_check(clock, deadline=clock.monotonic() + 2 * ASK_SECONDS)
 
     def why_not_ready(self) -> str:
-        """Returns a reason until it is known that this region's disks are not old, as far as its peers answer."""
+        """Returns a reason until a check with the reachable regions shows that this one's disks are not outdated."""
         if self._view.topology_or_none() is None or (federation := self._view.federation()) is None:
             return ""
         try:
@@ -257,14 +261,18 @@ class NodeRegions:
             yield why
         yield from self._reconciler.unused.warnings()
 
-    def _once(self, holds: Callable[[Federation], bool], act: Callable[[], object]) -> None:
-        def begin() -> None:
-            if self._view.topology_or_none() is not None and (known := self._view.federation()) and holds(known):
+    def _run_once_when(self, condition: Callable[[Federation], bool], action: Callable[[], object]) -> None:
+        def check() -> None:
+            if (
+                self._view.topology_or_none() is not None
+                and (federation := self._view.federation())
+                and condition(federation)
+            ):
                 unwatch()
-                act()
+                action()
 
-        unwatch = self._view.watch(begin, frozenset({Part.REGIONS}))
-        begin()
+        unwatch = self._view.watch(check, frozenset({Part.REGIONS}))
+        check()
 
     def _begin(self) -> None:
         context, view = self.context, self._view
@@ -307,7 +315,7 @@ def serve_strong(
     watermarks: Watermarks,
     rng: Rng,
 ) -> tuple[Switch, StrongReconciler, VoteRecovery]:
-    """Begins to answer requests and other regions. Returns what operators call, and the workers."""
+    """Starts to serve strong buckets to clients and other regions. Returns the operators' switch and two workers."""
     meta = objects.meta
     quorums = QuorumClient(meta=meta, links=links, clock=objects.clock)
     recovery = VoteRecovery(meta=meta, quorums=quorums, clock=objects.clock)

@@ -1,4 +1,4 @@
-"""A daemon that has imported its code and read its settings waits here until the one before it has stopped.
+"""Holds a new daemon, with its code and settings loaded, until the previous one has stopped.
 
 Standard input is a socket to the supervisor. The daemon sends one byte, and goes on when it gets one back.
 Supervisors of earlier releases rely on that, and on the option `dwd run --standby`.
@@ -19,7 +19,10 @@ from dwd.runtime.processes import die_with_parent
 
 
 def stand_by() -> None:
-    """Ends the process if the supervisor is gone. A daemon that outlived it would keep the next one from starting."""
+    """Waits for the supervisor's signal to start, and exits if the supervisor is gone.
+
+    A daemon that outlived its supervisor would keep the next one from starting.
+    """
     die_with_parent()
     os.write(0, b"\n")
     if not os.read(0, 1):

@@ -20,7 +20,7 @@ LEADER_SILENCE_SECONDS = 3.0
 
 
 class SteadyState:
-    """Also announces every election in the groups that it has checked as a change."""
+    """Detects the steady state. It also announces every election in a checked group as a change."""
 
     def __init__(self, host: HostView, view: ControlView, directories: Sequence[DeviceDir]) -> None:
         self._host, self._view, self._directories = host, view, directories
@@ -28,7 +28,7 @@ class SteadyState:
         self._steady_topology: Topology | None = None
 
     def holds(self) -> bool:
-        """Raises Unavailable without a copy of the control group."""
+        """Returns whether the cluster is steady. Raises Unavailable without a replica of the control group."""
         topology = self._view.topology()
         if topology is not self._steady_topology and not _is_steady(topology):
             return False

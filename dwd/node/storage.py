@@ -36,8 +36,9 @@ class Storage:
     @classmethod
     @asynccontextmanager
     async def open(cls, node_context: NodeContext) -> AsyncIterator[Storage]:
-        """Open the log and the devices. Raises StorageFailed, Corrupt, VersionRefused; a device that cannot serve does
-        not stop the node.
+        """Opens the log and the devices. An unusable device does not stop the node.
+
+        Raises StorageFailed, Corrupt or VersionRefused.
         """
         settings = node_context.settings
         async with AsyncExitStack() as stack:
@@ -52,14 +53,14 @@ class Storage:
             stack.push_async_callback(log.close)
             node_context.starts.renew(node_context.paths.data)
             pools = stack.enter_context(ExitStack())
-            host = await _host(node_context)
+            host = await _make_device_host(node_context)
             stack.push_async_callback(host.close)
             setup = DeviceSetup(
                 files=node_context.files,
                 vfs=node_context.vfs,
                 paths=node_context.paths,
                 cluster=node_context.identity.cluster_id,
-                make_pool=partial(_threads, pools, 1 if isinstance(host, ProcessHost) else DEVICE_THREADS),
+                make_pool=partial(_start_device_pool, pools, 1 if isinstance(host, ProcessHost) else DEVICE_THREADS),
                 rng=node_context.rng,
                 volume_bytes=settings.blocks.volume_bytes,
                 reserve_share=settings.blocks.reserve_percent / 100,
@@ -75,14 +76,14 @@ class Storage:
             yield cls(log=log, devices=DeviceSet(opener.slots), monitor=monitor, host=host)
 
 
-async def _host(node_context: NodeContext) -> DeviceHost | ProcessHost:
+async def _make_device_host(node_context: NodeContext) -> DeviceHost | ProcessHost:
     if node_context.settings.blocks.device_processes:
         return ProcessHost(node_context, await asyncio.to_thread(build_on_disk))
     return DeviceHost(node_context.ports.fragments(node_context.clock), node_context.files, node_context.clock)
 
 
-def _threads(stack: ExitStack, count: int) -> ThreadPoolExecutor:
-    """Make threads for one device. A stop does not wait for them: they may hang with their disk."""
+def _start_device_pool(stack: ExitStack, count: int) -> ThreadPoolExecutor:
+    """Starts one device's threads. Shutdown does not wait for them, because they may hang with their disk."""
     pool = started_pool(count, "dwd-device")
     stack.callback(pool.shutdown, wait=False)
     return pool

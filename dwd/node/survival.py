@@ -1,4 +1,4 @@
-"""Builds what watches over the cluster's survival on this node, and the failovers inside its region."""
+"""Builds the components that assess fault tolerance and run failovers within the region."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def failover_context(
 def survival_context(
     node_context: NodeContext, metadata: Metadata, failover: LocalContext, jobs: JobStore
 ) -> SurvivalContext:
-    """Also lets the node's replicas stand back in elections for as long as it is failed over."""
+    """Builds the survival context, and makes this node's replicas yield in elections while it is failed over."""
     meta, clock = metadata.client, node_context.clock
     state = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)
 

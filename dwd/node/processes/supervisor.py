@@ -27,7 +27,7 @@ from dwd.runtime.tasks import Tasks
 
 HEARTBEAT_SECONDS = 1.0
 RESTING_HEARTBEATS = 10
-"""A resting process gets one in so many heartbeats."""
+"""An idle process gets a heartbeat only once in this many intervals."""
 START_SECONDS = 120
 SILENT_SECONDS = 3
 """After this long without a reply, the daemon accepts the worker's new connections."""
@@ -47,11 +47,11 @@ _ = metrics.gauge(
     "dwd.process.children.lag",
     "Heartbeat delay of the slowest gateway worker or device process: the median of its last five",
     "s",
-    lambda: max((one.lag_seconds for one in list(_supervised)), default=0.0),
+    lambda: max((worker.lag_seconds for worker in list(_supervised)), default=0.0),
     needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.node")
-_ASKED = "was asked to stop"
+_STOP_REQUESTED = "was asked to stop"
 _supervised: set[WorkerProcess] = set()
 
 
@@ -78,7 +78,7 @@ class WorkerProcess:
         tasks: Tasks,
         kind: ProcessKind | None = None,
     ) -> None:
-        """Without a `kind` it is a gateway worker."""
+        """`kind` defaults to a gateway worker."""
         self._kind = kind or ProcessKind(
             name="gateway worker", fields={"gateway_worker": number}, count_replacement=lambda: _REPLACED.add(1)
         )
@@ -98,7 +98,7 @@ class WorkerProcess:
         """Is called with the number of a worker that has served and then exits without being drained."""
 
     async def run(self) -> None:
-        """Returns after `stop`, once the worker has ended."""
+        """Keeps the worker running until `stop` is called and the process has exited."""
         _supervised.add(self)
         try:
             await self._keep_running()
@@ -109,17 +109,17 @@ class WorkerProcess:
         pause = 0.0
         while not self._stopping.is_set():
             began = self._clock.monotonic()
-            reason = await self._one_life()
+            reason = await self._run_process()
             if self._stopping.is_set():
                 return
             lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
             pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self.last_end, self.replaced = reason, self.replaced + 1
-            if reason != _ASKED:
+            if reason != _STOP_REQUESTED:
                 self.last_failure = (self._clock.monotonic(), f"{self._kind.name} {reason}")
             self._kind.count_replacement()
             _log.warning(f"replacing a {self._kind.name}", **self._kind.fields, reason=reason, in_seconds=pause)
-            self._become(GatewayWorkerState.BACKING_OFF)
+            self._set_state(GatewayWorkerState.BACKING_OFF)
             await _wait(self._stopping, pause)
 
     def wake(self) -> None:
@@ -147,9 +147,9 @@ class WorkerProcess:
             last_end=self.last_end,
         )
 
-    async def _one_life(self) -> str:
+    async def _run_process(self) -> str:
         """Runs one process, and returns why it ended."""
-        self._become(GatewayWorkerState.STARTING)
+        self._set_state(GatewayWorkerState.STARTING)
         try:
             async with self._start() as child:
                 self._child = child
@@ -167,22 +167,22 @@ class WorkerProcess:
                 if self.state is not GatewayWorkerState.STARTING:
                     self.on_crash(self._number)
                 return reason
-            if reason := self._why_leave(child):
-                self._become(GatewayWorkerState.DRAINING)
+            if reason := self._find_drain_reason(child):
+                self._set_state(GatewayWorkerState.DRAINING)
                 await child.drain()
                 return reason
-            self._become(GatewayWorkerState.SERVING)
+            self._set_state(GatewayWorkerState.SERVING)
             for _ in range(RESTING_HEARTBEATS):
                 await _wait(self._woken, HEARTBEAT_SECONDS)
                 if self._woken.is_set() or not child.is_resting():
                     break
 
     async def _heartbeat(self, child: ChildProcess) -> str:
-        """Returns a reason unless the worker answers."""
+        """Sends a heartbeat. Returns why it failed, or an empty string."""
         starting = self.state is GatewayWorkerState.STARTING
-        patience = START_SECONDS if starting else self._limits.worker_silence_seconds
+        timeout_seconds = START_SECONDS if starting else self._limits.worker_silence_seconds
         sent, heartbeat = self._clock.monotonic(), self._tasks.spawn(child.heartbeat(), name="pulse")
-        for waited in range(1, patience + 1):
+        for waited in range(1, timeout_seconds + 1):
             _ = await asyncio.wait({heartbeat}, timeout=HEARTBEAT_SECONDS)
             if heartbeat.done():
                 self._delays.append(0.0 if starting else self._clock.monotonic() - sent)
@@ -191,29 +191,29 @@ class WorkerProcess:
             if self._stopping.is_set() and (starting or waited >= SILENT_AT_STOP_SECONDS):
                 break
             if waited == SILENT_SECONDS and not starting:
-                self._become(GatewayWorkerState.SILENT)
-        return f"did not respond for {patience} s"
+                self._set_state(GatewayWorkerState.SILENT)
+        return f"did not respond for {timeout_seconds} s"
 
-    def _why_leave(self, child: ChildProcess) -> str:
+    def _find_drain_reason(self, child: ChildProcess) -> str:
         if child.leaving or self._stopping.is_set():
-            return _ASKED
-        if (held := resident_bytes(child.pid)) > self._limits.worker_bytes_max:
-            return f"used {format_bytes(held)} of memory, more than [gateway] worker_bytes_max"
+            return _STOP_REQUESTED
+        if (memory_bytes := resident_bytes(child.pid)) > self._limits.worker_bytes_max:
+            return f"used {format_bytes(memory_bytes)} of memory, more than [gateway] worker_bytes_max"
         return ""
 
-    def _become(self, state: GatewayWorkerState) -> None:
+    def _set_state(self, state: GatewayWorkerState) -> None:
         if state is not self.state:
             self.state = state
             self._changed()
 
 
 def child_processes() -> ChildProcesses:
-    failed_at, failure = max((one.last_failure for one in _supervised), default=(0.0, ""))
-    children = [one.status() for one in _supervised]
+    failed_at, failure = max((worker.last_failure for worker in _supervised), default=(0.0, ""))
+    children = [worker.status() for worker in _supervised]
     return ChildProcesses(
-        memory_bytes=sum(one.resident_bytes for one in children),
-        largest_bytes=max((one.resident_bytes for one in children), default=0),
-        cpu_seconds=sum(cpu_seconds(one.pid) for one in children),
+        memory_bytes=sum(worker.resident_bytes for worker in children),
+        largest_bytes=max((worker.resident_bytes for worker in children), default=0),
+        cpu_seconds=sum(cpu_seconds(worker.pid) for worker in children),
         last_failure=failure,
         failed_at=failed_at,
     )

@@ -1,4 +1,4 @@
-"""The console of a node, put together from its settings and the admin API."""
+"""Builds a node's web console from its settings and the admin API."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ from dwd.node.config.client_limits import (
 from dwd.node.config.settings import Settings
 
 HEAD_BYTES_MAX = 64 * KIB
-"""The head of one S3 request, unless longer lines are allowed."""
+"""The size limit of an S3 request's headers. It grows if the settings allow longer header lines."""
 
 
 def gateway_options(
@@ -40,7 +40,7 @@ def gateway_options(
         proxies=TrustedProxies(proxies, proxy_protocol=settings.s3.proxy_protocol) if proxies else None,
         tls=tls.context if tls else None,
         plain_too=settings.tls.s3_plain_too,
-        gate=_gate(settings, connections, among),
+        gate=_make_connection_limits(settings, connections, among),
         requests_max=divide_limit(settings.s3.requests_max, among, least=WORKER_REQUESTS_MIN),
         filling_bytes_max=settings.limits.fast_upload_bytes_total,
         place_seconds=settings.limits.queue_seconds,
@@ -53,7 +53,7 @@ def gateway_options(
     )
 
 
-def _gate(settings: Settings, connections: int, among: int) -> ConnectionLimits:
+def _make_connection_limits(settings: Settings, connections: int, among: int) -> ConnectionLimits:
     limits, head_bytes = settings.limits, max(HEAD_BYTES_MAX, 2 * settings.s3.header_line_bytes_max)
     share = divide_limit(connections, among, least=1 if limits.s3_connections_max else S3_CONNECTIONS_MIN)
     per_address = ceil(limits.connections_per_address_max / among) or choose_connections_per_address(share)

@@ -1,4 +1,4 @@
-"""What faces outward: the object service, the S3 and admin listeners, the gRPC server, and readiness."""
+"""Starts a node's external interfaces: the object service, S3, the admin API, gRPC and the readiness checks."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ from dwd.runtime.observability.health import Check, Health
 
 @frozen
 class Listeners:
-    """`addresses` are what others are told to call, with the ports really bound."""
+    """The node's running listeners. `addresses` are the advertised ones, with the ports that were actually bound."""
 
     node: NodeId
     addresses: NodeAddresses
@@ -74,9 +74,9 @@ class Listeners:
             for name, check in (start_checks or {}).items():
                 context.health.add_started(name, check)
             declare_settings()
-            admin_tls, s3_tls = _certificates(background)
+            admin_tls, s3_tls = _load_certificates(background)
             options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
-            s3 = _s3_server(background, context, options)
+            s3 = _make_s3_server(background, context, options)
             s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
             _follow_keyring(node_context, metadata, feature_stack)
             context.middleware.checks.append(partial(require_scope, metadata.client.view))
@@ -104,14 +104,14 @@ class Listeners:
             stack.push_async_callback(lambda: s3.stop(shutdown.seconds_left()))
             s3_port = await _start_s3(background, s3, options, worker_pool, context.health, stack)
             addresses = context.components[NodeAddresses] = NodeAddresses(
-                grpc=_at(settings.advertise, grpc_port if settings.listen.advertise is None else 0),
-                s3=_at(settings.listen.s3, s3_port),
-                admin=_at(settings.listen.admin, admin_port),
+                grpc=_format_address(settings.advertise, grpc_port if settings.listen.advertise is None else 0),
+                s3=_format_address(settings.listen.s3, s3_port),
+                admin=_format_address(settings.listen.admin, admin_port),
             )
             yield cls(node=context.node, addresses=addresses, context=context, after_drain=after_drain)
 
 
-def _s3_server(background: Background, context: FeatureContext, options: GatewayOptions) -> S3Server:
+def _make_s3_server(background: Background, context: FeatureContext, options: GatewayOptions) -> S3Server:
     node_context, meta = background.node_context, context.meta
     credentials = ControlCredentials(meta.view, meta.freshness, node_context.keyring, clock=node_context.clock)
     server = S3Server(background.objects, credentials, node_context.clock, options, middleware=node_context.middleware)
@@ -135,7 +135,7 @@ async def _start_s3(
     health: Health,
     stack: AsyncExitStack,
 ) -> int:
-    """Has the daemon or its gateway workers serve S3 until `stack` ends. Returns the port."""
+    """Serves S3 from the daemon or its gateway workers until `stack` unwinds. Returns the port."""
     node_context = background.node_context
     workers = node_context.settings.gateway.workers
     sockets = await s3_sockets(options, copies=workers or 1)
@@ -168,8 +168,8 @@ def _follow_keyring(node_context: NodeContext, metadata: Metadata, stack: AsyncE
     sync.refresh()
 
 
-def _certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
-    """Returns the TLS of the admin and the S3 listener, and has each reloaded when its files change."""
+def _load_certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
+    """Returns the TLS contexts of the admin and S3 listeners. Each reloads when its files change."""
     files = background.node_context.settings.tls
     admin = tls_for("admin", files.admin_certificate, files.admin_key)
     s3 = tls_for("s3", files.s3_certificate, files.s3_key)
@@ -185,5 +185,5 @@ def _apply_admission(state: ListenerState, rest: RestServer, s3: S3Server, worke
     state.count(lambda: len(rest.clients) + s3.active + sum(worker.requests for worker in worker_pool.status()))
 
 
-def _at(address: Address, port: int) -> str:
+def _format_address(address: Address, port: int) -> str:
     return str(Address(host=address.host, port=port or address.port))

@@ -40,7 +40,7 @@ _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ
 
 
 class CatchUpCheck:
-    """Checks only once, at startup, so a node that lags later under load stays in its load balancer."""
+    """Waits for the replicas to catch up at startup. A node that lags later under load stays in its load balancer."""
 
     def __init__(self, host: Host, clock: Clock) -> None:
         self._host, self._clock = host, clock
@@ -57,20 +57,20 @@ class CatchUpCheck:
         """Returns once no group is behind. A node that is cut off cannot tell which groups have a leader."""
         while not is_connected():  # noqa: ASYNC110 - it also changes with time, and no event signals that
             await asyncio.sleep(AGAIN_SECONDS)
-        patient_until = self._clock.monotonic() + LEADERLESS_SECONDS
+        leader_deadline = self._clock.monotonic() + LEADERLESS_SECONDS
 
-        async def look(group: GroupId) -> None:
+        async def check_group(group: GroupId) -> None:
             with suppress(DwError):
-                if self._can_catch_up(group, patient=self._clock.monotonic() < patient_until):
+                if self._can_catch_up(group, patient=self._clock.monotonic() < leader_deadline):
                     _ = await self._host.read_index(group, deadline=self._clock.monotonic() + ANSWER_SECONDS)
                 self._behind.discard(group)
 
         while self._behind:
-            await for_each_concurrent(sorted(self._behind), look, at_once=AT_ONCE)
+            await for_each_concurrent(sorted(self._behind), check_group, at_once=AT_ONCE)
             await asyncio.sleep(AGAIN_SECONDS)
 
     def _can_catch_up(self, group: GroupId, *, patient: bool) -> bool:
-        """If a replica cannot catch up, requests for its group go to other nodes."""
+        """Returns whether the replica is worth waiting for. If not, requests for its group go to other nodes."""
         try:
             status = self._host.status(group)
         except NotFound:
@@ -82,7 +82,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     """Returns the checks behind /health/started and /health/ready."""
     health = Health()
 
-    def control() -> str:
+    def check_control() -> str:
         try:
             metadata.client.freshness.require()
             if metadata.client.view.topology().cluster is None:
@@ -91,21 +91,23 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
             return error.message
         return ""
 
-    def layout() -> str:
+    def check_layout() -> str:
         try:
             background.topology.layout()
         except DwError as error:
             return error.message
         return ""
 
-    def placed() -> str:
-        if layout() or not AUTOMATIC_LAYOUT.of(metadata.client.view.topology()):
+    def check_placement() -> str:
+        if check_layout() or not AUTOMATIC_LAYOUT.of(metadata.client.view.topology()):
             return ""
         return why_not_placed(background.topology.layout(), background.topology.devices().values(), node)
 
     health.add_started("certificate", network.certificate.check)
-    health.add_started("control", control)
-    health.add_started("layout", lambda: layout() or (background.disks.why_starting() if background.disks else ""))
+    health.add_started("control", check_control)
+    health.add_started(
+        "layout", lambda: check_layout() or (background.disks.why_starting() if background.disks else "")
+    )
     health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_ready("space", lambda: why_no_space(metadata.host, metadata.client.disk_shortages, node))
@@ -113,7 +115,7 @@ def health_of(node: NodeId, network: Network, metadata: Metadata, background: Ba
     health.add_ready("disks", background.regions.why_not_ready)
     if background.node_context.settings.kubernetes.stateful_set:
         # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
-        health.add_ready("placed", placed)
+        health.add_ready("placed", check_placement)
     catching_up = CatchUpCheck(metadata.host, background.node_context.clock)
     _ = background.tasks.spawn(catching_up.run(metadata.client.freshness.is_fresh), name="catching up")
     health.add_ready("replicas", catching_up.why_not)
@@ -136,14 +138,16 @@ def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
 
 
 def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
-    """Returns a reason while a new node waits for its first layout. Until then `auto` chooses as if it were absent."""
-    if any(one.node == node for one in layout.devices) or not any(one.node == node and one.placed for one in devices):
+    """Returns a reason while a new node waits for its first layout. Until then, the `auto` profile ignores it."""
+    if any(device.node == node for device in layout.devices) or not any(
+        device.node == node and device.placed for device in devices
+    ):
         return ""
     return "the layout does not include this node yet; see `dwctl layout show`"
 
 
 def why_draining(topology: Topology | None, node: NodeId) -> str:
-    """Returns a reason while the node is being emptied, and afterwards."""
+    """Returns a reason if the node is draining or drained."""
     row = None if topology is None else topology.node(node)
     if row is None or row.standing is NodeStanding.ACTIVE:
         return ""

@@ -1,4 +1,4 @@
-"""The REST listener of a node, put together from its settings and the parts that it serves."""
+"""Builds a node's REST listener from its settings and components."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from dwd.runtime.config.values import Address
 
 
 def rest_server(background: Background, context: FeatureContext, tls: ReloadingTls | None) -> RestServer:
-    """Makes the server of the REST API, not started yet."""
+    """Creates the REST API server without starting it."""
     node_context, health = background.node_context, context.health
     view = context.meta.view
     weight = Weight(context.meta, node_context.clock)
@@ -54,9 +54,11 @@ def rest_server(background: Background, context: FeatureContext, tls: ReloadingT
 
 async def _load_endpoints(context: FeatureContext, health_endpoints: Sequence[Endpoint]) -> Sequence[Endpoint]:
     assemble = await lazy.load("dwd.api.rest.description:all_endpoints")
-    added = [one for endpoints_of in await asyncio.to_thread(REST_ENDPOINTS.all) for one in endpoints_of(context)]
+    feature_endpoints = [
+        endpoint for endpoints_of in await asyncio.to_thread(REST_ENDPOINTS.all) for endpoint in endpoints_of(context)
+    ]
     invoker = AdminInvoker(context.servicer, context.middleware)  # the authenticator checks the freshness
-    return await asyncio.to_thread(assemble, invoker, added, health_endpoints)
+    return await asyncio.to_thread(assemble, invoker, feature_endpoints, health_endpoints)
 
 
 def _options(node_context: NodeContext, tls: ReloadingTls | None) -> RestOptions:

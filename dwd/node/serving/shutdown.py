@@ -18,28 +18,28 @@ from dwd.runtime.tasks import Tasks
 
 
 class GracefulShutdown:
-    """`begin` is called first when the node stops. The listeners then share the time that is left."""
+    """Sequences a node's shutdown. `begin` runs first, and the listeners then share the remaining time."""
 
     def __init__(self, node_context: NodeContext, metadata: Metadata, state: ListenerState, tasks: Tasks) -> None:
         self._times, self._clock = node_context.settings.stop, node_context.clock
         self._metadata, self._listener_state, self._tasks = metadata, state, tasks
-        self._cut_at = float("-inf")
+        self._drain_deadline = float("-inf")
 
     async def begin(self, *, failed: bool) -> None:
-        """Returns when the listeners may close."""
+        """Starts the shutdown, and returns when the listeners may close."""
         if failed:
             self._listener_state.stop(Admission.CLOSED)
             self._metadata.leave()
-            self._cut_at = self._clock.monotonic() + FAILED_DRAIN_SECONDS
+            self._drain_deadline = self._clock.monotonic() + FAILED_DRAIN_SECONDS
             return
         self._listener_state.stop(Admission.CLOSING)
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")
         _ = await asyncio.gather(self._metadata.host.depart(), asyncio.sleep(self._times.notice_seconds))
-        self._cut_at = self._clock.monotonic() + self._times.drain_seconds
+        self._drain_deadline = self._clock.monotonic() + self._times.drain_seconds
 
     def seconds_left(self) -> float:
         """Returns how long requests in progress may still take."""
-        return max(0.0, self._cut_at - self._clock.monotonic())
+        return max(0.0, self._drain_deadline - self._clock.monotonic())
 
     async def _leave_without_quorum(self) -> None:
         await until_quorum_is_lost(self._metadata.client, self._clock)

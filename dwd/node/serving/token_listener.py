@@ -1,6 +1,6 @@
-"""Serves the admin API over gRPC to callers who show a token instead of a certificate.
+"""Serves the admin API over gRPC to callers who present a token instead of a certificate.
 
-Invariant: nothing that nodes call among themselves is admitted here.
+Invariant: no node-to-node method is admitted here.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16,
 
 
 class TokenAdmission:
-    """Implements `Bearers` and `Admission` of `dwd.net.rpc` by this node's copy of control."""
+    """Implements `Bearers` and `Admission` of `dwd.net.rpc` using the local replica of the control group."""
 
     def __init__(self, view: ControlView, freshness: Freshness, clock: Clock, rate: Rate) -> None:
         self._view = view
@@ -58,7 +58,7 @@ def token_server(
     handlers: AdminHandlers,
     interceptor: CallInterceptor,
 ) -> RpcServer:
-    """Makes the server for `[listen] tokens`, not started yet."""
+    """Creates the server for `[listen] tokens` without starting it."""
     settings, clock = node_context.settings, node_context.clock
     rate = Rate(per_second=settings.rest.requests_per_second, burst=settings.rest.burst)
     admission = TokenAdmission(metadata.client.view, metadata.client.freshness, clock, rate)

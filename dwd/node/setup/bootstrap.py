@@ -1,6 +1,6 @@
-"""The first run of a first node: one-voter groups, then everything `dwd init` wrote down, proposed to them.
+"""Bootstraps a cluster on its first run: creates single-voter groups, and proposes what `dwd init` saved.
 
-Every step may be repeated; the sealed file goes when all of it is committed.
+Every step is idempotent. The encrypted bootstrap file is deleted once everything is committed.
 """
 
 from __future__ import annotations
@@ -29,50 +29,50 @@ from dwd.runtime.config.paths import Paths
 
 BOOTSTRAP_SECONDS = 30.0
 FOUNDED_AT_ONCE = 8
-"""Groups: each waits for a few syncs of the disk."""
+"""How many groups are created concurrently. Each waits for a few disk syncs."""
 
 
 async def found_groups(host: Host, identity: Identity, bootstrap: Bootstrap, rng: Rng) -> None:
-    """Create control and the shards, each with this node as its only voter. Idempotent."""
+    """Creates the control group and the shards, each with this node as its only voter. Idempotent."""
     present = set(host.groups())
-    missing = [group for group in _groups(bootstrap) if group not in present]
-    await _for_each(missing, lambda group: host.bootstrap(group, _alone(identity, rng)))
+    missing = [group for group in _list_initial_groups(bootstrap) if group not in present]
+    await _for_each(missing, lambda group: host.bootstrap(group, _make_single_voter_config(identity, rng)))
 
 
 async def raise_versions(meta: MetaClient, bootstrap: Bootstrap, clock: Clock) -> None:
-    """Brings the new groups to the newest version, so that a cluster that says it is ready refuses nothing as too new.
+    """Raises the new groups to the newest version, so that every feature works once the cluster is ready.
 
-    Call it before the workers start. Where it breaks off, the worker for versions goes on at the next start, and
-    `dwctl upgrade finalize` takes the last steps.
+    Call it before the workers start. If it is interrupted, the version worker continues at the next start, and `dwctl
+    upgrade finalize` takes the last steps.
     """
 
-    async def climb(group: GroupId) -> None:
+    async def raise_version(group: GroupId) -> None:
         for version in range(meta.version(group) + 1, NEWEST + 1):
-            with suppress(Conflict):  # an earlier run came further than this one has applied yet
+            with suppress(Conflict):  # an earlier run set this version, but it is not applied yet
                 await meta.set_version(group, version, deadline=clock.monotonic() + BOOTSTRAP_SECONDS, by=BY_FOUNDING)
 
-    await _for_each(_groups(bootstrap), climb)
+    await _for_each(_list_initial_groups(bootstrap), raise_version)
 
 
-def _groups(bootstrap: Bootstrap) -> tuple[GroupId, ...]:
+def _list_initial_groups(bootstrap: Bootstrap) -> tuple[GroupId, ...]:
     return (CONTROL_GROUP, *(shard.group for shard in initial_shards(bootstrap.shards)))
 
 
 async def _for_each(groups: Iterable[GroupId], work: Callable[[GroupId], Awaitable[object]]) -> None:
     """Works on a few groups at once. Raises the first error, once all have ended."""
-    left = iter(groups)
+    remaining = iter(groups)
 
-    async def take() -> None:
-        for group in left:
+    async def work_through_groups() -> None:
+        for group in remaining:
             await work(group)
 
-    outcomes = await asyncio.gather(*(take() for _ in range(FOUNDED_AT_ONCE)), return_exceptions=True)
+    outcomes = await asyncio.gather(*(work_through_groups() for _ in range(FOUNDED_AT_ONCE)), return_exceptions=True)
     for outcome in outcomes:
         if outcome is not None:
             raise outcome
 
 
-def _alone(identity: Identity, rng: Rng) -> Configuration:
+def _make_single_voter_config(identity: Identity, rng: Rng) -> Configuration:
     replica = ReplicaId(rng.bits(ID_BITS) | 1)
     return Configuration(members=(Member(node=identity.node_id, replica=replica, role=MemberRole.VOTER),))
 
@@ -87,7 +87,7 @@ async def propose_cluster(
     clock: Clock,
     paths: Paths,
 ) -> None:
-    """Commit what `dwd init` made. A user or key that an earlier, broken-off run made already is no error."""
+    """Commits what `dwd init` created. A user or key left by an interrupted run is not an error."""
     deadline = clock.monotonic() + BOOTSTRAP_SECONDS
     await meta.control(
         InitialiseCluster(
@@ -100,10 +100,10 @@ async def propose_cluster(
         ),
         deadline=deadline,
     )
-    # Before the first node is known no version is raised: the upgrade that wants it finds it.
+    # No version is raised before the first node is added, so the upgrade that needs this setting will find it.
     if bootstrap.operator_key:
         founder = founder_setting(bootstrap.operator_key, bootstrap.operator_expires_unix_ms)
-        await _found_operator(meta, SetSetting(name=FOUNDER_SETTING, value=founder), deadline)
+        await _create_first_operator(meta, SetSetting(name=FOUNDER_SETTING, value=founder), deadline)
     await meta.control(
         AddNode(
             node=identity.node_id,
@@ -131,9 +131,10 @@ async def propose_cluster(
     paths.bootstrap.unlink(missing_ok=True)
 
 
-async def _found_operator(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
-    """Create the first operator. Where an earlier, broken-off run came as far as a version with operators, the upgrade
-    has seen the setting.
+async def _create_first_operator(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
+    """Stores the setting from which the upgrade creates the first operator.
+
+    If an interrupted run already reached the version with operators, the upgrade has seen the setting.
     """
     if meta.version(CONTROL_GROUP) < VERSION:
         await meta.control(setting, deadline=deadline)

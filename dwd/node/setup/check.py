@@ -1,5 +1,6 @@
-"""`dwd check-config`: whether a daemon could start with these settings, here and now; also while one runs, as people
-check before a restart.
+"""`dwd check-config`: checks whether a daemon could start on this machine with these settings.
+
+It also works while the daemon runs, because people check before a restart.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ from dwd.runtime.processes import listening_ports, lock_holder
 
 
 def faults_of(settings: Settings, files: Files, *, clock: Clock) -> list[Fault]:
-    """Return all faults of the settings and of what they point at. Changes nothing."""
+    """Returns all faults in the settings and in the resources that they name. Changes nothing."""
     paths = paths_of(settings)
     return [
-        *check(settings, clock=clock, own_ports=_own_ports(settings, paths)),
-        *_data(paths, files, clock),
+        *check(settings, clock=clock, own_ports=_find_own_ports(settings, paths)),
+        *_check_data_dir(paths, files, clock),
         *_find_lost_metadata(settings, files),
     ]
 
@@ -41,29 +42,28 @@ def _find_lost_metadata(settings: Settings, files: Files) -> Iterator[Fault]:
         return
 
 
-def _own_ports(settings: Settings, paths: Paths) -> Container[int]:
-    """Return what the daemon that runs on this data directory listens at; all that is set where it does not let us
-    look.
-    """
-    daemon = lock_holder(paths.lock)
-    if daemon is None:
+def _find_own_ports(settings: Settings, paths: Paths) -> Container[int]:
+    """Returns the ports of the daemon on this data directory, or all configured ports if it cannot be inspected."""
+    daemon_pid = lock_holder(paths.lock)
+    if daemon_pid is None:
         return ()
-    held = listening_ports(daemon)
-    return {address.port for address in settings.bound.values()} if held is None else held
+    ports = listening_ports(daemon_pid)
+    return {address.port for address in settings.bound.values()} if ports is None else ports
 
 
-def _data(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
-    """Find data of another node, cluster or release, or of nobody: what `dwd run` would refuse. A broken identity is
-    told already.
+def _check_data_dir(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
+    """Yields a fault if `dwd run` would refuse the data: it has no owner, or is from another node, cluster or release.
+
+    Another check reports a broken identity.
     """
     try:
         if not identity.exists(paths.identity) or not portable.is_dir(paths.data):
             return
-        who = identity.load(paths.identity, clock=clock)
+        node_identity = identity.load(paths.identity, clock=clock)
     except (DwError, OSError):
         return
     try:
-        check_owner(files, paths, cluster=who.cluster_id, node=who.node_id)
+        check_owner(files, paths, cluster=node_identity.cluster_id, node=node_identity.node_id)
         MigrationHistory(files, paths.migrations).require_known(OFFLINE)
     except DwError as error:
         yield Fault(path="node.data_dir", message=error.message, hint=error.hint)

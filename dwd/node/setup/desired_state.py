@@ -25,7 +25,7 @@ class DesiredState:
 
 
 def read_desired_state(environment: Mapping[str, str]) -> DesiredState:
-    """Raises InvalidArgument, which names the variable."""
+    """Parses the quickstart variables. Raises InvalidArgument, which names the invalid one."""
     file = Path(environment[APPLY]).absolute() if environment.get(APPLY) else None
     return DesiredState(key=_read_key(environment), buckets=_read_buckets(environment), file=file)
 
@@ -48,7 +48,7 @@ def _read_key(environment: Mapping[str, str]) -> AccessKey | None:
 
 
 def _read_value(environment: Mapping[str, str], variable: str) -> str | None:
-    """Returns the variable, or the first line of the file that its twin names, without spaces around it."""
+    """Returns the stripped value of the variable, or the first line of the file that its `_FILE` variant names."""
     value, file_variable = environment.get(variable), variable + FILE_SUFFIX
     if not environment.get(file_variable):
         return value and value.strip()

@@ -1,4 +1,4 @@
-"""`dwd init --from-backup`: checks that the backup can be had, before anything of the new cluster is made."""
+"""`dwd init --from-backup`: checks that the backup is readable before the new cluster is created."""
 
 from __future__ import annotations
 
@@ -30,41 +30,41 @@ _S3 = "s3://"
 
 
 def restore_order(location: str, identity: Path | None, options: Mapping[str, str], *, nodes: int) -> bytes:
-    """Returns the order, which holds secrets. `options` are further arguments of the restore.
+    """Returns the serialized restore request, which contains secrets. `options` are extra restore arguments.
 
     Raises InvalidArgument, NotFound, PermissionDenied, Corrupt.
     """
     if not location or identity is None:
         hint = "run dwd init --from-backup LOCATION --identity FILE"
         raise InvalidArgument("restore.arguments", "a restore needs a repository and its identity file", hint=hint)
-    said = {"repo": ORIGIN, "accounts": "true", **options}
-    arguments = {name: value for name, value in said.items() if value}
-    secret = asyncio.run(_secret(location, read_identity(identity), parse_spec(arguments)))
-    remote = _remote() if location.startswith(_S3) else None
+    all_options = {"repo": ORIGIN, "accounts": "true", **options}
+    arguments = {name: value for name, value in all_options.items() if value}
+    secret = asyncio.run(_read_repository_secret(location, read_identity(identity), parse_spec(arguments)))
+    remote = _make_remote() if location.startswith(_S3) else None
     location = f"{REMOTE}:{location.removeprefix(_S3)}" if remote else str(Path(location).absolute())
     return to_json(BootstrapSpec(location=location, secret=secret, arguments=arguments, nodes=nodes, remote=remote))
 
 
-async def _secret(location: str, identity: Identity, wish: RestoreSpec) -> bytes:
+async def _read_repository_secret(location: str, identity: Identity, spec: RestoreSpec) -> bytes:
     async with open_target(location) as target:
         repository = await open_repository(target, identity, scratch=Path(tempfile.gettempdir()))
-        await (await requested_view(Reader(repository), wish)).control()
+        await (await requested_view(Reader(repository), spec)).control()
         return repository.key.secret
 
 
-def _remote() -> SavedRemote:
+def _make_remote() -> SavedRemote:
     """Returns the server that this machine's AWS settings name, so that every node can reach it."""
-    profile, place, _ = of_this_host()
+    profile, server, _ = of_this_host()
     keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
-    authority = read_keys(Path(bundle)) if bundle and not place.endpoint.startswith("http://") else b""
+    authority = read_keys(Path(bundle)) if bundle and not server.endpoint.startswith("http://") else b""
     if len(authority) > AUTHORITY_BYTES_MAX:
         hint = "keep only the server's CA in the file; the system CAs are always trusted"
         raise InvalidArgument("remote.certificate", "the file in AWS_CA_BUNDLE is too large", hint=hint)
     row = RemoteRow(
         name=REMOTE,
-        endpoint=place.endpoint,
-        region=place.region,
-        virtual_host=place.virtual_host,
+        endpoint=server.endpoint,
+        region=server.region,
+        virtual_host=server.virtual_host,
         authority=authority,
         source=KeySource.STORED,
         profile="",

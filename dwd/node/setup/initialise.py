@@ -1,7 +1,7 @@
-"""`dwd init`: make a cluster out of nothing on its first node.
+"""`dwd init`: creates a new cluster on its first node.
 
-Everything is made here and now (cluster id, authority, keys, first operator, first user's key) and written down sealed;
-the first `dwd run` proposes it to the one-node control group. So `init` needs no running daemon and leaves none.
+It generates the cluster ID, CA, keys, first operator and first user's key, and saves them encrypted. The first `dwd
+run` proposes them to the single-node control group, so `init` neither needs nor starts a daemon.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ FIRST_USER = "admin"
 
 @frozen
 class Bootstrap:
-    """What the first run proposes. Bytes are already sealed with the cluster keys."""
+    """The state that the first run proposes. The `sealed_` fields are already encrypted."""
 
     cluster_name: str
     authority_certificate: bytes
@@ -55,9 +55,9 @@ class Bootstrap:
     access_key: str
     sealed_secret: bytes
     shards: int = 1
-    """How many the cluster begins with. Files of before there was a choice mean one."""
+    """The initial number of shards. Older files lack this field, and mean one."""
     operator_key: bytes = b""
-    """SHA-256 of the first operator's public key. Files of before operators were known by key have none."""
+    """The SHA-256 of the first operator's public key. It is empty in older files."""
     operator_expires_unix_ms: int = 0
     minio_compatible: bool = False
 
@@ -84,9 +84,10 @@ def initialise(
     minio_compatible: bool = False,
     first_key: AccessKey | None = None,
 ) -> Initialised:
-    """Make this machine the first node of a new cluster. Raises AlreadyExists when it is a node already,
-    SafetyRefused when its devices have a store's metadata, InvalidArgument, StorageFailed.
-    `restore` is the order to restore a backup, for the first run.
+    """Makes this machine the first node of a new cluster. `restore` is a restore request for the first run.
+
+    Raises AlreadyExists if it is already a node, and SafetyRefused if its devices have a store's metadata. Also raises
+    InvalidArgument or StorageFailed.
     """
     paths = paths_of(settings)
     initial_shards(shards)
@@ -100,9 +101,9 @@ def initialise(
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))
     authority = create_authority(cluster, clock=clock)
-    wanted = request_certificate()
+    csr = request_certificate()
     host, lasting = settings.advertise.host, timedelta(minutes=settings.identity.certificate_minutes)
-    certificate = authority.sign_node(wanted.request, node, clock=clock, names=(host,), lasting=lasting)
+    certificate = authority.sign_node(csr.request, node, clock=clock, names=(host,), lasting=lasting)
     ring, sealing, key = new_keyring(), new_key_pair(), first_key or new_access_key()
     sealed_ring = encrypt_keyring(ring, sealing.public)
     operator_lifetime = timedelta(minutes=settings.identity.operator_certificate_minutes)
@@ -123,9 +124,7 @@ def initialise(
         operator_expires_unix_ms=founder.expires_unix_ms,
         minio_compatible=minio_compatible,
     )
-    credential = Credential(
-        cluster_id=cluster, authority=authority.certificate, certificate=certificate, key=wanted.key
-    )
+    credential = Credential(cluster_id=cluster, authority=authority.certificate, certificate=certificate, key=csr.key)
     _write_first_run(paths, sealing.public, bootstrap, restore)
     write_private(paths.keyring, sealed_ring)
     _write_operator(operator_dir, settings, cluster_name, node, operator, key)
@@ -135,7 +134,7 @@ def initialise(
 
 
 def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
-    """Read what is still to be proposed; None once it has been. Raises Corrupt."""
+    """Reads the state that remains to be proposed, or returns None after the bootstrap. Raises Corrupt."""
     if not portable.exists(paths.bootstrap):
         return None
     try:
@@ -151,7 +150,7 @@ def _write_first_run(paths: Paths, public: bytes, bootstrap: Bootstrap, restore:
     write_private(paths.bootstrap, encrypt_for(public, _encode(bootstrap), context=BOOTSTRAP_CONTEXT))
     if restore:
         write_private(paths.restore_order, encrypt_for(public, restore, context=RESTORE_CONTEXT))
-    else:  # an init that broke off may have left one
+    else:  # an interrupted init may have left one
         paths.restore_order.unlink(missing_ok=True)
 
 
@@ -165,7 +164,7 @@ def _encode(bootstrap: Bootstrap) -> bytes:
 def _write_operator(
     folder: Path, settings: Settings, name: str, node: NodeId, operator: Credential, key: AccessKey
 ) -> None:
-    """Write the operator's certificate and a cluster.json that dwctl reads, the first access key beside them."""
+    """Writes the operator's certificate, the first access key, and the cluster.json that dwctl reads."""
     write_private(folder / "authority.pem", operator.authority)
     write_private(folder / "operator.pem", operator.certificate)
     write_private(folder / "operator.key", operator.key)

@@ -51,9 +51,9 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
     """
     paths = paths_of(settings)
     if identities.exists(paths.identity):
-        return _joined_before(paths, token_text, clock)
+        return _load_joined_identity(paths, token_text, clock)
     token = decode_token(token_text, clock=clock)
-    pending = _pending(paths, rng)
+    pending = _load_or_start_join(paths, rng)
     newcomer = JoiningNode(
         node=pending.node,
         name=settings.node.name,
@@ -66,8 +66,8 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
         version_newest=NEWEST,
     )
     admitted = await ask_to_join(token, newcomer)
-    known = set(authority_names(token.credential.authority)) <= set(authority_names(admitted.authority))
-    if admitted.cluster != token.cluster_id or not known:
+    has_known_authority = set(authority_names(token.credential.authority)) <= set(authority_names(admitted.authority))
+    if admitted.cluster != token.cluster_id or not has_known_authority:
         raise Corrupt(
             "join.other_cluster", "the response came from a different cluster than the one that issued the token"
         )
@@ -88,22 +88,23 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
     return identity
 
 
-def _joined_before(paths: Paths, token_text: str, clock: Clock) -> Identity:
-    """Return the identity of a node that joined before. Raises AlreadyExists unless it belongs to the token's cluster,
-    SafetyRefused when it was removed from it.
+def _load_joined_identity(paths: Paths, token_text: str, clock: Clock) -> Identity:
+    """Returns the identity of a node that has already joined.
+
+    Raises AlreadyExists if it belongs to another cluster than the token, and SafetyRefused if it was removed.
     """
-    cluster, found = cluster_of_token(token_text), identities.load(paths.identity, clock=clock)
-    if found.cluster_id != cluster:
+    cluster, identity = cluster_of_token(token_text), identities.load(paths.identity, clock=clock)
+    if identity.cluster_id != cluster:
         raise AlreadyExists(
             "node.already_initialised",
-            f"{paths.identity} contains a node identity of cluster {found.cluster_id}, but the token is for {cluster}",
+            f"{paths.identity} contains a node identity of cluster {identity.cluster_id}, but the token is for {cluster}",
             hint="start the existing node with `dwd run`, or use a separate identity_dir and data_dir for the new node",
         )
-    require_not_removed(OsFiles(), paths, found)
-    return found
+    require_not_removed(OsFiles(), paths, identity)
+    return identity
 
 
-def _pending(paths: Paths, rng: Rng) -> _Pending:
+def _load_or_start_join(paths: Paths, rng: Rng) -> _Pending:
     """Returns the join in progress, or starts one."""
     if portable.exists(paths.joining):
         try:
@@ -118,8 +119,8 @@ def _pending(paths: Paths, rng: Rng) -> _Pending:
             raise Corrupt(
                 "join.state_damaged", f"cannot read {paths.joining}", hint="delete the file and join with a new token"
             ) from error
-    wanted, sealing = request_certificate(), new_key_pair()
-    pending = _Pending(node=NodeId(rng.bits(ID_BITS)), request=wanted.request, key=wanted.key, sealing=sealing)
+    csr, sealing = request_certificate(), new_key_pair()
+    pending = _Pending(node=NodeId(rng.bits(ID_BITS)), request=csr.request, key=csr.key, sealing=sealing)
     document = {
         "node_id": hex_id(pending.node),
         "request": pending.request.decode(),

@@ -1,6 +1,6 @@
 """`dwd pod prepare`: makes a pod of the Helm chart a node, before its daemon starts.
 
-The first pod founds the cluster, unless the lobby names one. Every other pod asks there for a token, and joins.
+The first pod creates the cluster, unless the join Secret names one. Other pods request a token there, and join.
 Each step may be repeated: Kubernetes runs this at every start of the pod, and again whenever it fails.
 """
 
@@ -41,13 +41,16 @@ class Preparation:
     say: Callable[[str], None]
 
     async def run(self) -> None:
-        """Raises SafetyRefused for the volume of another cluster, and what `initialise`, `join` and the API raise."""
+        """Creates or joins the cluster, unless the pod is already a node.
+
+        Raises SafetyRefused for another cluster's volume, and whatever `initialise`, `join` and the API raise.
+        """
         node, stateful_set = self.settings.node, self.settings.kubernetes.stateful_set
-        first = ordinal_of(stateful_set, node.name) == 0
-        lobby, operator_dir = JoinSecret(self.api, stateful_set), node.identity_dir.parent / "operator"
+        is_first_pod = ordinal_of(stateful_set, node.name) == 0
+        join_secret, operator_dir = JoinSecret(self.api, stateful_set), node.identity_dir.parent / "operator"
         _make_private(node.identity_dir, operator_dir)
         if not identities.exists(node.identity_dir):
-            if first and not (await lobby.read()).cluster:
+            if is_first_pod and not (await join_secret.read()).cluster:
                 initialise(
                     self.settings,
                     cluster_name=self.cluster_name,
@@ -56,24 +59,24 @@ class Preparation:
                     rng=self.rng,
                 )
             else:
-                await join(self.settings, await self._token(lobby), clock=self.clock, rng=self.rng)
+                await join(self.settings, await self._request_token(join_secret), clock=self.clock, rng=self.rng)
         cluster = identities.load(node.identity_dir, clock=self.clock, although_expired=True).cluster_id
-        await self._sign_in(lobby, cluster)
-        await self._publish_key(_first_key(operator_dir / "s3.json"))
+        await self._claim_join_secret(join_secret, cluster)
+        await self._publish_key(_read_first_key(operator_dir / "s3.json"))
         self.say(f"{node.name} is a node of cluster {cluster}, in zone {node.zone}")
 
-    async def _token(self, lobby: JoinSecret) -> str:
+    async def _request_token(self, join_secret: JoinSecret) -> str:
         name = self.settings.node.name
-        self.say(f"{name} is waiting for a join token in the Secret {lobby.name}")
-        await lobby.ask(name)  # a token of an earlier attempt may be used or too old
+        self.say(f"{name} is waiting for a join token in the Secret {join_secret.name}")
+        await join_secret.ask(name)  # a token of an earlier attempt may be used or too old
         with suppress(TimeoutError):
             async with asyncio.timeout(TOKEN_SECONDS):
                 while True:
-                    token = (await lobby.read()).tokens.get(name)
+                    token = (await join_secret.read()).tokens.get(name)
                     if token:
                         return token
                     if token is None:  # the Secret was made anew
-                        await lobby.ask(name)
+                        await join_secret.ask(name)
                     await asyncio.sleep(POLL_SECONDS)
         raise Unavailable(
             "kubernetes.no_token",
@@ -81,22 +84,22 @@ class Preparation:
             hint="the cluster needs a quorum; if all its volumes are lost, uninstall the chart and install it again",
         )
 
-    async def _sign_in(self, lobby: JoinSecret, cluster: str) -> None:
-        notices = await lobby.claim(cluster)
+    async def _claim_join_secret(self, join_secret: JoinSecret, cluster: str) -> None:
+        notices = await join_secret.claim(cluster)
         if self.settings.node.name in notices.tokens:
-            await lobby.leave(self.settings.node.name)
+            await join_secret.leave(self.settings.node.name)
 
     async def _publish_key(self, values: dict[str, str]) -> None:
-        """Puts the first access key where applications can take it from, unless somebody has put another there."""
+        """Stores the first access key in a Secret for applications, unless that Secret already has data."""
         name = f"{self.settings.kubernetes.stateful_set}-s3"
         if values and not (await self.api.get(Resource.SECRET, name)).get("data"):
             await self.api.patch(Resource.SECRET, name, secret_patch(values))
 
 
 async def in_zone_of(settings: Settings, api: ApiServer, *, machine: str, label: str) -> Settings:
-    """Returns the settings with the zone that this label of the machine names, if it has the label.
+    """Returns the settings with the zone taken from the machine's label, if it has that label.
 
-    Raises InvalidArgument where that is no name for a zone.
+    Raises InvalidArgument if the label is not a valid zone name.
     """
     zone = (await api.get(Resource.MACHINE, machine))["metadata"].get("labels", {}).get(label, "").lower()
     if not zone:
@@ -108,8 +111,8 @@ async def in_zone_of(settings: Settings, api: ApiServer, *, machine: str, label:
     return settings.model_copy(update={"node": settings.node.model_copy(update={"zone": zone})})
 
 
-def _first_key(file: Path) -> dict[str, str]:
-    """Returns the variables of AWS clients. Only the founder has the file, and an operator may have removed it."""
+def _read_first_key(file: Path) -> dict[str, str]:
+    """Returns the first key as AWS variables. Only the first pod has the file, and an operator may remove it."""
     if not portable.exists(file):
         return {}
     key = json.loads(file.read_bytes())
@@ -121,7 +124,10 @@ def _first_key(file: Path) -> dict[str, str]:
 
 
 def _make_private(*folders: Path) -> None:
-    """Some storage drivers open all files to the pod's group at each mount, and dwd refuses keys that others read."""
+    """Restricts the files to their owner, because dwd refuses keys that others can read.
+
+    Some storage drivers open all files to the pod's group at each mount.
+    """
     try:
         for folder in folders:
             for file in folder.glob("*"):

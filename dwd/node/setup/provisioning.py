@@ -36,7 +36,10 @@ _log = structlog.get_logger("dwd.node")
 
 
 async def provision(folder: Path, settings: Settings, desired: DesiredState, context: AdminContext) -> None:
-    """Retries while the cluster is unavailable or full, so that it can be repaired meanwhile. Raises other errors."""
+    """Applies the desired state, and raises permanent errors.
+
+    It retries while the cluster is unavailable or full, so that the cluster can be repaired meanwhile.
+    """
     retry_seconds = 1
     while True:
         try:
@@ -72,7 +75,7 @@ async def _apply_file(context: AdminContext, settings: Settings, file: Path, ope
 
 
 async def _run_dwctl(*arguments: str) -> int:
-    """Returns the exit code. Ctrl-C reaches only the daemon, which then cancels this call."""
+    """Runs dwctl and returns its exit code. Ctrl-C reaches only the daemon, which then cancels this call."""
     command = (sys.executable, "-P", "-m", f"{_CLIENT}.main", *arguments)
     child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL, start_new_session=True)
     try:

@@ -39,7 +39,7 @@ GIVEN_KEY_ID = ".key-id"
 
 
 def default_folder(environment: Mapping[str, str]) -> Path:
-    """Source: the XDG Base Directory Specification."""
+    """Returns the store's default directory, according to the XDG Base Directory Specification."""
     return Path(environment.get("XDG_DATA_HOME") or Path.home() / ".local" / "share") / "dwd"
 
 
@@ -53,7 +53,7 @@ def prepare(
     minio_compatible: bool = False,
     first_key: AccessKey | None = None,
 ) -> Settings:
-    """Makes the store unless it is there, and returns its settings.
+    """Creates the store if it does not exist, and returns its settings.
 
     `listen` holds the addresses that were asked for, by key. Raises InvalidArgument, Conflict, StorageFailed.
     """
@@ -119,7 +119,7 @@ def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[
     if portable.is_dir(folder) and any(path.name not in {f".{CONFIG}.new", "lost+found"} for path in folder.iterdir()):
         hint = "pass a new or empty directory with --dir"
         raise InvalidArgument("quickstart.not_empty", f"{folder} is not empty", hint=hint)
-    text = _config_text(folder, listen)
+    text = _render_config(folder, listen)
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="dwd-", suffix=".toml") as draft:
         draft.write(text)
         draft.flush()
@@ -129,7 +129,7 @@ def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[
     write_private(folder / CONFIG, text.encode())
 
 
-def _config_text(folder: Path, listen: Mapping[str, str]) -> str:
+def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
     def quoted(value: object) -> str:
         return json.dumps(str(value), ensure_ascii=False)
 
@@ -151,7 +151,7 @@ def _config_text(folder: Path, listen: Mapping[str, str]) -> str:
 
 
 def _write_env(folder: Path, settings: Settings) -> None:
-    """Follows the settings at each start. The file stays as it is once the owner has taken the first key away."""
+    """Rewrites the env file from the current settings, unless the owner has removed the first key's file."""
     try:
         key = json.loads((folder / OPERATOR / "s3.json").read_text())
     except (OSError, ValueError):
@@ -163,5 +163,5 @@ def _write_env(folder: Path, settings: Settings) -> None:
 def endpoint(settings: Settings) -> str:
     """Returns the URL of S3 for clients on this machine."""
     address = settings.listen.s3
-    place = f"localhost:{address.port}" if address.is_wildcard else address
-    return f"{'https' if settings.tls.s3_certificate else 'http'}://{place}"
+    host_and_port = f"localhost:{address.port}" if address.is_wildcard else address
+    return f"{'https' if settings.tls.s3_certificate else 'http'}://{host_and_port}"

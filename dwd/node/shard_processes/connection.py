@@ -15,7 +15,7 @@ _LENGTH = struct.Struct(">I")
 
 
 class Connection:
-    """For one thread at a time. It raises OSError once the other end is closed."""
+    """A message stream for one thread at a time. It raises OSError once the other end is closed."""
 
     def __init__(self, connected: socket.socket) -> None:
         self._socket, self._reader = connected, connected.makefile("rb")

@@ -6,11 +6,11 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
 from dwd.runtime.serial import ThreadLane, ThreadLanes
 
 _RESERVED_LANES = frozenset(f"group-{group}" for group in (CONTROL_GROUP, AUDIT_GROUP))
-"""As `dwd.raft.host.lifecycle` names them."""
+"""The names must match those in `dwd.raft.host.lifecycle`."""
 
 
 class SeparateLanes(ThreadLanes):
-    """Gives the groups that are not shards threads of their own."""
+    """Reserves separate threads for the control group and the audit group."""
 
     def __init__(self, *, threads: int, name: str) -> None:
         super().__init__(threads=threads, name=name)

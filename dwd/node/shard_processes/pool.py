@@ -98,7 +98,7 @@ class _Child(ChildProcess):
 
 
 class ShardProcesses:
-    """Has no processes outside of `running`. The writes that they apply are counted in `meter`."""
+    """The pool of shard processes, which exist only inside `running`. Their writes are counted in `meter`."""
 
     def __init__(self, count: int, options: ProcessOptions, limits: Gateway, clock: Clock, meter: Meter) -> None:
         self._count, self._options, self._clock, self._meter = count, options, clock, meter
@@ -119,7 +119,7 @@ class ShardProcesses:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """Does not wait for the processes to start."""
+        """Runs the processes for the duration of the block, without waiting for them to start."""
         build = await asyncio.to_thread(build_on_disk)
         async with Tasks("shard processes", log_defect) as tasks:
             for number in range(1, self._count + 1):
@@ -137,7 +137,7 @@ class ShardProcesses:
                 _ = await asyncio.wait(runs)
 
     def _update_choices(self) -> None:
-        """Offers none until all serve. Shards stay where they are, so a process that comes late would get none."""
+        """Offers the processes to shards only once all are serving. Shards never move, so a late one would get none."""
         is_complete = all(supervisor.state is GatewayWorkerState.SERVING for supervisor in self._supervisors.values())
         with self._lock:
             self._choices = list(self._children.values()) if is_complete else []
@@ -146,16 +146,16 @@ class ShardProcesses:
     async def _start(self, number: int, build: str) -> AsyncIterator[_Child]:
         async with AsyncExitStack() as stack:
             tasks = await stack.enter_async_context(Tasks("shard process", log_defect))
-            heartbeats, its_heartbeats = await socket_pair(stack)
+            heartbeats, child_socket = await socket_pair(stack)
             connections, inherited = list[Connection](), list[int]()
-            with its_heartbeats, ExitStack() as its_ends:
+            with child_socket, ExitStack() as child_ends:
                 for _ in range(CONNECTIONS):
-                    own, other = socket.socketpair()
-                    inherited.append(its_ends.enter_context(other).fileno())
-                    connections.append(Connection(own))
+                    daemon_end, child_end = socket.socketpair()
+                    inherited.append(child_ends.enter_context(child_end).fileno())
+                    connections.append(Connection(daemon_end))
                     stack.callback(connections[-1].close)
                 await heartbeats.write(to_json(ShardProcessConfig(options=self._options, connections=tuple(inherited))))
-                process = spawn(stack, ("dwd.node.shard_processes",), build, its_heartbeats.fileno(), *inherited)
+                process = spawn(stack, ("dwd.node.shard_processes",), build, child_socket.fileno(), *inherited)
             line = IpcClient(heartbeats, self._clock, tasks)
             child = self._children[number] = _Child(process, line, self._clock, self._meter, connections)
             stack.push_async_callback(asyncio.to_thread, child.disconnect)

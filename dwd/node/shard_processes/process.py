@@ -92,7 +92,7 @@ async def _serve(descriptor: int) -> None:
 
 
 async def _drain(_: IpcCall) -> bytes:
-    """Waits for nothing, because the daemon goes on from wherever the databases stand."""
+    """Returns at once, because the daemon resumes from whatever position the databases have."""
     return b""
 
 

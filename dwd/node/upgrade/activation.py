@@ -26,12 +26,12 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
 WAIT_SECONDS = 900.0
-"""Longer than a supervisor usually gives a new release, so that its verdict is heard."""
+"""This exceeds the time that a supervisor usually gives a new release, so that the command sees the outcome."""
 POLL_SECONDS = 0.2
 
 
 class _NoDirectory:
-    """This command calls one address, and looks no node up."""
+    """An empty address directory. This command dials one known address."""
 
     def address(self, node_id: NodeId) -> str:
         raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
@@ -47,18 +47,19 @@ async def activate(
     clock: Clock,
     report: Callable[[str], None],
 ) -> bool:
-    """Makes a release the active one. Returns whether it serves; with no supervisor running only the link changes.
+    """Activates a release, and returns whether it is serving. Without a running supervisor, only the link changes.
 
-    Raises NotFound, Unavailable (the node gave it up), and without `force` SafetyRefused (faults, a skipped series).
+    Raises NotFound, or Unavailable if the node rolled back. Without `force`, raises SafetyRefused for faults or a
+    skipped series.
     """
     paths = paths_of(settings)
     link = ActiveLink(paths.slot, release_dir)
     with suppress(Conflict), link.claimed():
-        activation, wanted = link.read(), str(release_dir.slot(release).release)
-        # A machine that is no node yet has no data that a release could refuse.
-        if not force and identities.exists(paths.identity) and (activation is None or activation.release != wanted):
+        activation, target = link.read(), str(release_dir.slot(release).release)
+        # A machine that is not a node yet has no data that a release could refuse.
+        if not force and identities.exists(paths.identity) and (activation is None or activation.release != target):
             await _require_fit(examiner_of(config, release_dir, paths, clock).examine, release, report)
-        link.write(ordered(activation, wanted, clock.unix_ms()))
+        link.write(ordered(activation, target, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)
     channels = Channels(identity.credential, _NoDirectory())
@@ -69,7 +70,7 @@ async def activate(
             raise SafetyRefused("release.skipped", message, hint="stop all nodes before you activate this release")
         fitness = await _require_fit(client.examine, release, report)
         if active.series != release.series:
-            _require_neighbours(fitness.series, paths)
+            _require_adjacent_series(fitness.series, paths)
     await client.switch(release)
     report(f"waiting for {release} to become ready")
     await _wait_ready(client, release, clock)
@@ -88,8 +89,8 @@ async def _require_fit(
     return fitness
 
 
-def _require_neighbours(series: Series, paths: Paths) -> None:
-    """A node that is switched while it runs goes on beside the others, which may run the finalised series."""
+def _require_adjacent_series(series: Series, paths: Paths) -> None:
+    """Raises SafetyRefused if `series` cannot run beside the finalized series, which other nodes may be running."""
     files = OsFiles()
     finalized = read_marker(files, paths.owner).series if files.exists(paths.owner) else series.name
     if finalized not in {series.name, series.follows}:
@@ -103,10 +104,10 @@ def _require_neighbours(series: Series, paths: Paths) -> None:
 async def _wait_ready(client: SupervisorClient, release: Release, clock: Clock) -> None:
     hint = "see the daemon's log, and `dwd slot list`"
     deadline = clock.monotonic() + WAIT_SECONDS
-    while (found := await client.look()).active == release and not found.ready:
+    while (status := await client.look()).active == release and not status.ready:
         if clock.monotonic() > deadline:
             raise Unavailable("slot.not_ready", f"{release} is active, but not ready yet", hint=hint)
         await asyncio.sleep(POLL_SECONDS)
-    if found.active != release:
-        why = found.went_back or "another switch was requested"
-        raise Unavailable("slot.went_back", f"the node is running {found.active}: {why}", hint=hint)
+    if status.active != release:
+        why = status.went_back or "another switch was requested"
+        raise Unavailable("slot.went_back", f"the node is running {status.active}: {why}", hint=hint)

@@ -21,9 +21,9 @@ def examiner_of(config: Path | None, release_dir: ReleaseDirectory, paths: Paths
 
 
 def clashes(config: Path | None) -> list[Fault]:
-    """Returns the settings that take the supervisor's port. No daemon tells of those, for it may run without one.
+    """Returns the settings that clash with the supervisor's port. The daemon may run alone, so it ignores these.
 
-    All other faults are for the daemon to judge, because the file may be written for another release.
+    The daemon checks everything else, because the file may be written for another release.
     """
     try:
         settings, _, _ = load_with_faults(config, os.environ)

@@ -1,4 +1,4 @@
-"""`dwd migrate`: a node's offline migrations by hand, with those of its settings file."""
+"""`dwd migrate`: runs a node's offline migrations manually, including those of its settings file."""
 
 from __future__ import annotations
 
@@ -29,11 +29,14 @@ class Migrated:
     runs: list[Run]
     notes: list[str]
     applied: list[Applied]
-    """The ledger afterwards."""
+    """The migration history after the run."""
 
 
 def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) -> Migrated:
-    """Raises what loading the settings raises, NotFound (no data yet), VersionRefused, PermissionDenied."""
+    """Migrates the settings file and the stores, or only rehearses that with `dry_run`.
+
+    Raises settings errors, NotFound (no data yet), VersionRefused or PermissionDenied.
+    """
     settings, former = load_with_former_names(config, env)
     files, paths = OsFiles(), paths_of(settings)
     if not files.exists(paths.owner):
@@ -65,7 +68,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
 
 
 def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) -> list[Run]:
-    """The claim on the data is the lease: it keeps daemons and other migrations out, and ends with this process."""
+    """Migrates the stores under the data lock. It excludes daemons and other migrations, and ends with the process."""
     paths, stores = paths_of(settings), stores_of(settings)
     claim = claim_data(migrator.files, paths, cluster=ClusterId(marker.cluster), node=NodeId(parse_hex_id(marker.node)))
     try:

@@ -1,6 +1,6 @@
 """Runs a node's offline migrations around its daemon: forward before anything is opened, backward once all is closed.
 
-So the binary that knows a migration also takes it back, before a rollback starts the earlier one.
+So the binary that knows a migration also reverts it, before a rollback starts the earlier one.
 """
 
 from __future__ import annotations
@@ -40,7 +40,10 @@ def migrator_of(settings: Settings, files: Files, clock: Clock, *, by: str, vfs:
 
 @asynccontextmanager
 async def migrated(node_context: NodeContext) -> AsyncIterator[None]:
-    """Raises VersionRefused where the ledger has what this binary has not. A migration that fails is only logged."""
+    """Migrates forward on entry and backward on exit. A failed migration is only logged.
+
+    Raises VersionRefused if the history has a migration that this binary does not know.
+    """
     settings, files = node_context.settings, node_context.files
     migrator = migrator_of(settings, files, node_context.clock, by="daemon", vfs=node_context.vfs)
     migrator.history.require_known(migrator.catalogue)

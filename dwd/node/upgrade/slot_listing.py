@@ -18,7 +18,7 @@ class Listing:
     release_dir: ReleaseDirectory
     activation: ActivationRecord | None
     pid: int | None
-    """The daemon that holds the node's data."""
+    """The process ID of the daemon that has locked the node's data."""
 
     def document(self) -> dict[str, object]:
         activation = self.activation or ActivationRecord(release="")
@@ -30,12 +30,15 @@ class Listing:
             "went_back": activation.went_back,
             "pid": self.pid,
             "slots": [
-                {"release": str(slot.release), "path": str(slot.path), "origin": _origin(slot)} for slot in self._slots
+                {"release": str(slot.release), "path": str(slot.path), "origin": _describe_origin(slot)}
+                for slot in self._slots
             ],
         }
 
     def text(self) -> str:
-        lines = [f"{slot.release!s:<10} {self._role(slot):<22} {_origin(slot)}" for slot in self._slots]
+        lines = [
+            f"{slot.release!s:<10} {self._describe_role(slot):<22} {_describe_origin(slot)}" for slot in self._slots
+        ]
         lines = lines or [f"no slots in {self.release_dir.root}"]
         lines.append(f"the daemon is running as process {self.pid}" if self.pid else "the daemon is not running")
         if self.activation is not None and self.activation.crashes:
@@ -48,7 +51,7 @@ class Listing:
     def _slots(self) -> list[Slot]:
         return [self.release_dir.place(release) for release in self.release_dir.releases()]
 
-    def _role(self, slot: Slot) -> str:
+    def _describe_role(self, slot: Slot) -> str:
         if self.activation is not None and self.activation.release == str(slot.release):
             return "active, on probation" if self.activation.standing is ActivationStatus.PROBATION else "active"
         return "rollback target" if slot.release == rollback_target(self.activation) else "installed"
@@ -61,7 +64,7 @@ def listing_of(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
     )
 
 
-def _origin(slot: Slot) -> str:
+def _describe_origin(slot: Slot) -> str:
     if (origin := slot.origin()) is None:
         return (
             f"adopted from {slot.path.readlink()}" if slot.path.is_symlink() else "installed by a package or manually"

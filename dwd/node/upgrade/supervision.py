@@ -1,4 +1,4 @@
-"""Puts the supervisor of a node together: link, listener, signals and systemd."""
+"""Sets up a node's supervisor: the active slot's link, the listener, signal handling and systemd notifications."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ from dwd.runtime.os_files import OsFiles
 
 LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128, wide_area=True)
 RELOAD_SECONDS = 2.0
-"""How soon the supervisor shows a certificate that its daemon has renewed."""
+"""How soon the supervisor presents a certificate that its daemon has renewed."""
 _log = structlog.get_logger("dwd.slots")
 
 
 def configure_log(settings: Settings) -> None:
-    """The supervisor writes to the same stream as its daemon, so it uses the same format."""
-    wanted = settings.telemetry.log_format
-    logs.configure(node=settings.node.name, as_json=None if wanted is LogFormat.AUTO else wanted is LogFormat.JSON)
+    """Configures logging in the daemon's format, because both write to the same stream."""
+    style = settings.telemetry.log_format
+    logs.configure(node=settings.node.name, as_json=None if style is LogFormat.AUTO else style is LogFormat.JSON)
 
 
 async def supervise(
@@ -60,8 +60,8 @@ async def supervise(
     notifier: Notifier,
     clock: Clock,
 ) -> None:
-    """Runs until SIGTERM or SIGINT. Raises DwError where it cannot begin."""
-    paths, address = paths_of(settings), supervisor_address(_grpc_address(settings))
+    """Supervises the daemon until SIGTERM or SIGINT. Raises DwError if it cannot start."""
+    paths, address = paths_of(settings), supervisor_address(_require_grpc_address(settings))
     if faults := clashes(config):
         raise refuse(config, faults)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
@@ -70,8 +70,8 @@ async def supervise(
         supervisor = Supervisor(
             release_dir,
             link,
-            link.read() or _first_activation(release_dir, link, initial, clock),
-            arguments=partial(_daemon_arguments, config),
+            link.read() or _activate_first_release(release_dir, link, initial, clock),
+            arguments=partial(_build_daemon_arguments, config),
             patience=replace(patience, watchdog_seconds=notifier.ping_seconds / WATCHDOG_SHARE),
             clock=clock,
             tell=notifier.status,
@@ -83,42 +83,44 @@ async def supervise(
         try:
             _log.info("supervising", supervisor=str(THIS), address=address, slots=str(release_dir.root))
             async with asyncio.TaskGroup() as tasks:
-                upkeep = tasks.create_task(_keep_up(server, paths, identity, notifier, clock))
+                upkeep = tasks.create_task(_ping_and_reload(server, paths, identity, notifier, clock))
                 running = tasks.create_task(supervisor.run())
                 running.add_done_callback(lambda _: upkeep.cancel())
-                await _until_signalled(notifier)
+                await _wait_for_stop_signal(notifier)
                 running.cancel()
         finally:
             await server.stop(0)
 
 
-async def _until_signalled(notifier: Notifier) -> None:
-    """Later signals change nothing: the daemon keeps its time to drain."""
-    asked = asyncio.Event()
+async def _wait_for_stop_signal(notifier: Notifier) -> None:
+    """Waits for SIGTERM or SIGINT. Further signals are ignored, so the daemon keeps its time to drain."""
+    stop_requested = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, asked.set)
+        asyncio.get_running_loop().add_signal_handler(number, stop_requested.set)
     notifier.ready("the supervisor is ready")
-    await asked.wait()
+    await stop_requested.wait()
     notifier.stopping()
 
 
-async def _keep_up(server: RpcServer, paths: Paths, identity: Identity, notifier: Notifier, clock: Clock) -> None:
-    """Pings systemd, and follows the certificate and the authorities that the daemon keeps."""
-    seen: list[int] = []
+async def _ping_and_reload(
+    server: RpcServer, paths: Paths, identity: Identity, notifier: Notifier, clock: Clock
+) -> None:
+    """Pings systemd's watchdog, and reloads the certificate and CAs whenever the daemon renews them."""
+    last_mtimes: list[int] = []
     while True:
         notifier.watchdog()
         with suppress(OSError, DwError):  # the daemon tells what is wrong with them
             names = (identities.NODE_FILE, identities.AUTHORITY_FILE)
-            if (stamps := [(paths.identity / name).stat().st_mtime_ns for name in names]) != seen:
+            if (mtimes := [(paths.identity / name).stat().st_mtime_ns for name in names]) != last_mtimes:
                 server.renew(identities.load(paths.identity, clock=clock, cluster_id=identity.cluster_id).credential)
-                seen = stamps
+                last_mtimes = mtimes
         await asyncio.sleep(min(RELOAD_SECONDS, notifier.ping_seconds or RELOAD_SECONDS))
 
 
-def _first_activation(
+def _activate_first_release(
     release_dir: ReleaseDirectory, link: ActiveLink, initial: Release | None, clock: Clock
 ) -> ActivationRecord:
-    """Never guesses among several releases: the newest might be an upgrade that nobody has ordered."""
+    """Activates `initial` or the only installed release. Among several, the newest might be an unwanted upgrade."""
     installed = release_dir.releases()
     if initial is None and len(installed) != 1:
         raise InvalidArgument(
@@ -131,12 +133,12 @@ def _first_activation(
     return activation
 
 
-def _daemon_arguments(config: Path | None, slot: Slot) -> list[str]:
+def _build_daemon_arguments(config: Path | None, slot: Slot) -> list[str]:
     program = [standby.__file__] if slot.release.series == SERIES[0].name else [str(slot.program), "run"]
     return [*program, "--standby", *(["--config", str(config)] if config else [])]
 
 
-def _grpc_address(settings: Settings) -> str:
+def _require_grpc_address(settings: Settings) -> str:
     if not 0 < settings.listen.grpc.port <= PORT_MAX - SUPERVISOR_PORT_OFFSET:
         raise InvalidArgument(
             "slot.no_port",

@@ -1,8 +1,8 @@
-"""`dwd trial`: whether this binary can open a node's data. It works on images, offline, beside the daemon that runs.
+"""`dwd trial`: checks whether this binary can open a node's data. It uses copies, so the daemon can keep running.
 
-It opens every replica, recovers the log, and applies what is committed there. Of each device it opens the index, and
-reads some fragments by it. Then it rehearses the offline migrations. What is too large for an image is looked at in
-place, by reading only, and the verdict says so.
+It opens every replica, recovers the log, and applies the committed entries. It opens each device's index, and reads
+some fragments through it. Then it rehearses the offline migrations. Data that is too large to copy is checked read-only
+in place, and the result says so.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ from dwd.runtime.files import Files
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 ENTRIES_MAX = 10_000
-"""Of each group, from where its database stands."""
+"""How many log entries are tested per group, starting at its database's position."""
 VOLUMES_MAX = 8
-"""The newest of each device."""
+"""How many of each device's newest volumes are tested."""
 FRAGMENTS_A_VOLUME = 16
 _DATA = "node.data_dir"
 _COUNTED = ("groups", "entries", "devices", "fragments")
@@ -61,7 +61,7 @@ class TrialResult:
 
 
 class Trial:
-    """One run. It blocks."""
+    """One test of the node's data. Its methods block."""
 
     def __init__(self, settings: Settings, files: Files, clock: Clock, rng: Rng) -> None:
         self._settings = settings
@@ -70,56 +70,56 @@ class Trial:
         self._clock = clock
         self._rng = rng
         self._migrator = migrator_of(settings, files, clock, by="trial")
-        self._verdict = TrialResult()
+        self._result = TrialResult()
 
     def run(self) -> TrialResult:
-        """Raises Busy while another trial runs, and whatever is wrong with the node's identity."""
+        """Runs all checks. Raises Busy while another trial runs, and any error from loading the node's identity."""
         paths, files = self._paths, self._files
-        who = identities.load(paths.identity, clock=self._clock)
-        with self._trying("node.identity_dir", "the keyring"):
-            decrypt_keyring(who.sealing, files.read(paths.keyring))
+        owner = identities.load(paths.identity, clock=self._clock)
+        with self._record_faults("node.identity_dir", "the keyring"):
+            decrypt_keyring(owner.sealing, files.read(paths.keyring))
         version = None
-        with self._trying(_DATA):
-            if files.exists(paths.data) and check_owner(files, paths, cluster=who.cluster_id, node=who.node_id):
+        with self._record_faults(_DATA):
+            if files.exists(paths.data) and check_owner(files, paths, cluster=owner.cluster_id, node=owner.node_id):
                 self._migrator.history.require_known(self._migrator.catalogue)
                 Epochs(files, paths.recovery, self._clock).require_unfenced()
                 version = data_marker.read_marker(files, paths.owner).version
             else:
-                self._verdict.notes.append(f"{paths.data} contains no data yet")
+                self._result.notes.append(f"{paths.data} contains no data yet")
         if version is not None:
             # Each part gets the whole budget for copies, and gives it back.
             with imaging(paths.images) as images:
-                self._try_groups(images, who.cluster_id)
+                self._try_groups(images, owner.cluster_id)
             with imaging(paths.images) as images:
                 for number, device in enumerate(self._settings.devices):
-                    with self._trying(f"device[{number}].path", str(device.path)):
-                        self._try_device(images, number, device.path, who.cluster_id)
+                    with self._record_faults(f"device[{number}].path", str(device.path)):
+                        self._try_device(images, number, device.path, owner.cluster_id)
             with imaging(paths.images) as images:
                 for run in self._migrator.rehearse(stores_of(self._settings), version, images):
-                    with self._trying(_DATA, str(run.migration)):
+                    with self._record_faults(_DATA, str(run.migration)):
                         if run.error is not None:
                             raise run.error
-        return self._verdict
+        return self._result
 
     def _try_groups(self, images: Images, cluster: ClusterId) -> None:
-        """The log is taken last, so that it reaches as far as every database."""
-        taken = list[GroupId]()
+        """Copies and replays each group. The log is copied last, so that it is at least as new as every database."""
+        copied = list[GroupId]()
         for group in sorted(stored_groups(self._files, self._paths.groups)):
-            with self._trying(_DATA, f"group {group}"):
-                taken += [group] if self._take_group(images, cluster, group) else []
+            with self._record_faults(_DATA, f"group {group}"):
+                copied += [group] if self._copy_group(images, cluster, group) else []
         logs: Mapping[GroupId, RecoveredLog] = {}
-        with self._trying(_DATA, "the log"):
+        with self._record_faults(_DATA, "the log"):
             logs = self._recover_log(images)
-        for group in taken:
-            with self._trying(_DATA, f"group {group}"):
+        for group in copied:
+            with self._record_faults(_DATA, f"group {group}"):
                 folder = folder_of(images.directory, group)
                 with closing(SqliteMachine(folder, cluster=cluster, group=group, files=self._files)) as machine:
                     if group in logs:
                         self._replay(machine, logs[group])
-                self._verdict.tried["groups"] += 1
+                self._result.tried["groups"] += 1
 
-    def _take_group(self, images: Images, cluster: ClusterId, group: GroupId) -> bool:
-        """Returns whether there is an image. The daemon may give a replica up, or replace it, at any time."""
+    def _copy_group(self, images: Images, cluster: ClusterId, group: GroupId) -> bool:
+        """Copies a group's database, and returns whether it did. The daemon may drop or replace it at any time."""
         generations = Generations(folder_of(self._paths.groups, group), self._files)
         live = generations.live()
         if live is None or generations.quarantined() is not None:
@@ -138,11 +138,11 @@ class Trial:
             if generations.live() == live:
                 Generations(folder, self._files).point_to(image)
                 return True
-        self._verdict.notes.append(f"group {group} was replaced during the test")
+        self._result.notes.append(f"group {group} was replaced during the test")
         return False
 
     def _recover_log(self, images: Images) -> Mapping[GroupId, RecoveredLog]:
-        """The image of a log that grows may end torn. That costs the trial some entries, and is no fault."""
+        """Copies and recovers the log. The copy may have a torn tail, which loses some entries but is not a fault."""
         for name in self._files.list(self._paths.log) if self._files.exists(self._paths.log) else ():
             try:
                 images.of_file(self._paths.log / name, f"log/{name}")
@@ -163,11 +163,11 @@ class Trial:
                 decode_envelope(entry.payload)
         if committed := [entry for entry in entries if entry.index <= log.hard_state.commit]:
             machine.apply(committed)
-        self._verdict.tried["entries"] += len(entries)
+        self._result.tried["entries"] += len(entries)
 
     def _try_device(self, images: Images, number: int, path: Path, cluster: ClusterId) -> None:
         if not self._files.exists(path / MARKER):
-            self._verdict.notes.append(f"{path} contains no device")
+            self._result.notes.append(f"{path} contains no device")
             return
         journal = read_marker(self._files, path, cluster).journal
         if self._files.exists(path / INDEX):
@@ -177,28 +177,31 @@ class Trial:
                     for segment in sorted(index.uses())[-VOLUMES_MAX:]:
                         self._read_volume(path / "volumes" / volume_name(segment), segment, journal, index)
             except IndexDamaged as error:
-                self._verdict.notes.append(f"the index of {path} would be rebuilt at startup: {error.message}")
-        self._verdict.tried["devices"] += 1
+                self._result.notes.append(f"the index of {path} would be rebuilt at startup: {error.message}")
+        self._result.tried["devices"] += 1
 
     def _read_volume(self, path: Path, segment: int, journal: bytes, index: FragmentIndex) -> None:
-        """Only an unknown format is a fault. Compaction removes volumes, and damage is the scrubber's affair."""
+        """Decodes some fragment headers of a volume. Only an unknown format is a fault.
+
+        Compaction may remove the volume, and the scrubber handles corruption.
+        """
         places = index.lying(segment, 0, FRAGMENTS_A_VOLUME)
         with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as volume:
             first_sequence(volume.read_at(0, HEADER_BYTES), journal=journal, segment=segment)
             for _, place in places:
                 with suppress(Corrupt):
                     decode_head(volume.read_at(place.offset, place.head))
-                    self._verdict.tried["fragments"] += 1
+                    self._result.tried["fragments"] += 1
 
     @contextmanager
-    def _trying(self, setting: str, what: str = "") -> Iterator[None]:
+    def _record_faults(self, setting: str, what: str = "") -> Iterator[None]:
         try:
             yield
         except Busy:
             raise
         except DwError as error:
             if error.code == TOO_LARGE:
-                self._verdict.notes.append(f"{what} was not fully tested: {error.message}")
+                self._result.notes.append(f"{what} was not fully tested: {error.message}")
             else:
                 message = f"{what}: {error.message}" if what else error.message
-                self._verdict.faults.append(Fault(path=setting, message=message, hint=error.hint))
+                self._result.faults.append(Fault(path=setting, message=message, hint=error.hint))

@@ -1,4 +1,4 @@
-"""The AlertChannels service: adds, shows and removes the channels of alerts, and tries them with a test alert."""
+"""The AlertChannels service: adds, shows, removes and tests alert channels."""
 
 from __future__ import annotations
 
@@ -35,27 +35,25 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
-    """Each node has one."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
         secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
         rules = alert_service(self._context).config().rules
-        channel = checked(_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
+        channel = checked(_parse_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu)
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)
         await self._record("channel.set", channel.name, f"now sends to {channel.endpoint} ({channel.kind.value})", by)
-        return _info(channel)
+        return _to_message(channel)
 
     async def ListAlertChannels(
         self, request: pb.ListAlertChannelsRequest, context: Context
     ) -> pb.ListAlertChannelsReply:
-        return pb.ListAlertChannelsReply(channels=map(_info, await self._store.all()))
+        return pb.ListAlertChannelsReply(channels=map(_to_message, await self._store.all()))
 
     async def GetAlertChannel(self, request: pb.GetAlertChannelRequest, context: Context) -> pb.AlertChannel:
-        return _info(await self._store.find(request.name))
+        return _to_message(await self._store.find(request.name))
 
     async def RemoveAlertChannel(
         self, request: pb.RemoveAlertChannelRequest, context: Context
@@ -81,11 +79,16 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
             by=str(peer_of(context)),
             now_unix_ms=self._context.clock.unix_ms(),
         )
-        results = await asyncio.gather(*(self._try(*one, trigger, leave_open=request.leave_open) for one in channels))
+        results = await asyncio.gather(
+            *(
+                self._test_channel(*channel_and_secrets, trigger, leave_open=request.leave_open)
+                for channel_and_secrets in channels
+            )
+        )
         node = topology.node(self._context.node)
         return pb.TestAlertChannelsReply(results=results, node=node.name if node else "")
 
-    async def _try(
+    async def _test_channel(
         self, channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool
     ) -> pb.AlertChannelTest:
         clock = self._context.clock
@@ -107,7 +110,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         return ChannelStore(meta=self._context.meta, clock=self._context.clock, ring=self._context.keyring())
 
 
-def _channel(request: pb.AddAlertChannelRequest, rules: Mapping[str, Rule], by: str, now_unix_ms: int) -> Channel:
+def _parse_channel(request: pb.AddAlertChannelRequest, rules: Mapping[str, Rule], by: str, now_unix_ms: int) -> Channel:
     genie, email = request.opsgenie, request.email
     return Channel(
         name=request.name,
@@ -131,7 +134,7 @@ def _channel(request: pb.AddAlertChannelRequest, rules: Mapping[str, Rule], by: 
     )
 
 
-def _info(channel: Channel) -> pb.AlertChannel:
+def _to_message(channel: Channel) -> pb.AlertChannel:
     genie, mail = channel.genie, channel.mail
     opsgenie = pb.OpsGenieOptions(
         teams=genie.teams,
@@ -145,7 +148,7 @@ def _info(channel: Channel) -> pb.AlertChannel:
         name=channel.name,
         kind=channel.kind.value,
         endpoint=channel.endpoint,
-        severities=[one.name.lower() for one in channel.severities],
+        severities=[severity.name.lower() for severity in channel.severities],
         matchers=map(str, channel.matchers),
         reports=channel.reports,
         networks=channel.networks,
@@ -158,7 +161,7 @@ def _info(channel: Channel) -> pb.AlertChannel:
 
 
 def trial_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix_ms: int) -> Notification:
-    """Returns the trigger of a test. `key` must be new, so that it merges with no incident."""
+    """Returns the notification that opens a test alert. `key` must be new, so that it merges with no incident."""
     return Notification(
         action=Action.TRIGGER,
         dedup_key=key,
@@ -190,7 +193,7 @@ async def try_channel(
 async def _try_alert(
     channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
 ) -> Outcome:
-    """Sends the trigger and then its resolution, each once. Returns the first outcome that is no delivery."""
+    """Sends the trigger and then its resolution, each once. Returns the first failure, if there is one."""
     outcome = await deliver(channel, secrets, trigger, clock=clock)
     if leave_open or not isinstance(outcome, Delivered):
         return outcome

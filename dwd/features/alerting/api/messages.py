@@ -1,4 +1,4 @@
-"""The values of the engine as messages of the admin API."""
+"""Converts the alert engine's values to admin API messages."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ PIECE = 100
 
 
 def alert_infos(snapshot: AlertSnapshot, alerts: Iterable[Alert]) -> Work[list[pb.AlertInfo]]:
-    keys = {number: one.dedup_key for one in snapshot.stored.incidents.values() for number in one.alerts}
+    keys = {number: incident.dedup_key for incident in snapshot.stored.incidents.values() for number in incident.alerts}
 
-    def made() -> Iterator[pb.AlertInfo]:
+    def convert_alerts() -> Iterator[pb.AlertInfo]:
         for alert in alerts:
             is_outage = alert.state is State.FIRING and not alert.number
             key = outbox.dedup_key(snapshot.config.cluster_id, alert.rule) if is_outage else keys.get(alert.number, "")
             yield _alert_info(snapshot, alert, key)
 
-    return collect(made(), PIECE)
+    return collect(convert_alerts(), PIECE)
 
 
 def rule_info(snapshot: AlertSnapshot, shipped: Rule) -> pb.AlertRuleInfo:

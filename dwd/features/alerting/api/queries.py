@@ -32,10 +32,10 @@ HISTORY_DEFAULT = 100
 
 async def list_alerts(service: AlertService, request: pb.ListAlertsRequest) -> pb.ListAlertsReply:
     matchers = checked_matchers(request.matchers, service.config().rules)
-    limit, snapshot = _limit(request.limit, PAGE_MAX), await service.snapshot()
-    fits = await in_turns(collect((all_match(matchers, alert.all_labels()) for alert in snapshot.alerts), PIECE))
-    chosen = [alert for alert, does in zip(snapshot.alerts, fits, strict=True) if does]
-    dead = sum(one.dead for one in snapshot.stored.deliveries.values())
+    limit, snapshot = _resolve_limit(request.limit, PAGE_MAX), await service.snapshot()
+    matches = await in_turns(collect((all_match(matchers, alert.all_labels()) for alert in snapshot.alerts), PIECE))
+    chosen = [alert for alert, is_match in zip(snapshot.alerts, matches, strict=True) if is_match]
+    dead = sum(delivery.dead for delivery in snapshot.stored.deliveries.values())
     return pb.ListAlertsReply(
         alerts=await in_turns(alert_infos(snapshot, chosen[:limit])),
         more=len(chosen) > limit,
@@ -50,7 +50,7 @@ async def worst_alerts(service: AlertService, most: int) -> list[pb.AlertInfo]:
     """Returns the alerts that have fired, according to the local replica."""
     snapshot = await service.snapshot(nearby=True)
     return await in_turns(
-        alert_infos(snapshot, [one for one in snapshot.alerts if one.state is not State.PENDING][:most])
+        alert_infos(snapshot, [alert for alert in snapshot.alerts if alert.state is not State.PENDING][:most])
     )
 
 
@@ -58,16 +58,16 @@ async def count_alerts(service: AlertService) -> admin_pb2.AlertCounts:
     """Counts the alerts in the local replica."""
     snapshot = await service.snapshot(nearby=True)
 
-    def heading(alert: Alert) -> str:
+    def classify(alert: Alert) -> str:
         if alert.state is State.ACKNOWLEDGED:
             return "acknowledged"
         return "muted" if snapshot.muting.reason(alert) else alert.severity.name.lower()
 
-    headings = await in_turns(
-        collect((heading(one) for one in snapshot.alerts if one.state is not State.PENDING), PIECE)
+    categories = await in_turns(
+        collect((classify(alert) for alert in snapshot.alerts if alert.state is not State.PENDING), PIECE)
     )
-    dead = sum(one.dead for one in snapshot.stored.deliveries.values())
-    return admin_pb2.AlertCounts(**Counter(headings), channels=len(snapshot.config.channels), dead_letters=dead)
+    dead = sum(delivery.dead for delivery in snapshot.stored.deliveries.values())
+    return admin_pb2.AlertCounts(**Counter(categories), channels=len(snapshot.config.channels), dead_letters=dead)
 
 
 async def get_alert(service: AlertService, name: str) -> pb.GetAlertReply:
@@ -82,30 +82,30 @@ async def get_alert(service: AlertService, name: str) -> pb.GetAlertReply:
         reply.escalation, reply.grouped_with = policy.name, len(incident.alerts) - 1
         reply.next_step_unix_ms = 0 if left_ms is None or incident.acknowledged else snapshot.unix_ms + left_ms
         reply.told.extend(incident.told)
-        own = (one for one in stored.deliveries.values() if one.dedup_key == incident.dedup_key)
-        reply.deliveries.extend(delivery_info(snapshot, one) for one in own)
+        deliveries = (delivery for delivery in stored.deliveries.values() if delivery.dedup_key == incident.dedup_key)
+        reply.deliveries.extend(delivery_info(snapshot, delivery) for delivery in deliveries)
     return reply
 
 
 async def list_history(service: AlertService, request: pb.ListAlertHistoryRequest) -> pb.ListAlertHistoryReply:
     matchers, snapshot = checked_matchers(request.matchers, service.config().rules), await service.snapshot()
-    latest: deque[Alert] = deque(maxlen=_limit(request.limit, HISTORY_DEFAULT))
-    whole, by_rule = ResponseTimes(), defaultdict[str, ResponseTimes](ResponseTimes)
+    latest: deque[Alert] = deque(maxlen=_resolve_limit(request.limit, HISTORY_DEFAULT))
+    totals, by_rule = ResponseTimes(), defaultdict[str, ResponseTimes](ResponseTimes)
     async for alert in service.store.history(nearby=snapshot.stale):
         if alert.resolved_unix_ms >= request.since_unix_ms and all_match(matchers, alert.all_labels()):
             latest.append(alert)
-            whole.add(alert)
+            totals.add(alert)
             by_rule[alert.rule].add(alert)
     return pb.ListAlertHistoryReply(
         alerts=await in_turns(alert_infos(snapshot, latest)),
-        more=whole.alerts > len(latest),
-        all=times_info("", whole),
+        more=totals.alerts > len(latest),
+        all=times_info("", totals),
         rules=[times_info(*pair) for pair in sorted(by_rule.items(), key=lambda pair: (-pair[1].alerts, pair[0]))],
     )
 
 
 async def list_rules(context: FeatureContext, name: str, *, forwarded: bool) -> pb.ListAlertRulesReply:
-    """Asks the control group's leader first, because only it knows which rules could not be evaluated."""
+    """Lists the rules through the control group's leader if possible. Only it knows which could not be evaluated."""
     leader, service = context.host.leader_node(CONTROL_GROUP), alert_service(context)
     if leader and leader != context.node and not forwarded:
         with suppress(DwError):
@@ -124,21 +124,21 @@ async def list_rules(context: FeatureContext, name: str, *, forwarded: bool) -> 
 
 async def list_deliveries(service: AlertService, channel: str) -> pb.ListDeliveriesReply:
     snapshot = await service.snapshot()
-    chosen = [one for one in snapshot.stored.deliveries.values() if channel in {"", one.channel}]
-    if channel and not chosen and all(one.name != channel for one in snapshot.config.channels):
+    chosen = [delivery for delivery in snapshot.stored.deliveries.values() if channel in {"", delivery.channel}]
+    if channel and not chosen and all(configured.name != channel for configured in snapshot.config.channels):
         raise NotFound(
             "alert.no_such_channel", f"channel {channel[:64]!r} not found", hint="see `dwctl alert channels list`"
         )
-    infos = await in_turns(collect((delivery_info(snapshot, one) for one in chosen[:PAGE_MAX]), PIECE))
+    infos = await in_turns(collect((delivery_info(snapshot, delivery) for delivery in chosen[:PAGE_MAX]), PIECE))
     return pb.ListDeliveriesReply(deliveries=infos, more=len(chosen) > PAGE_MAX, stale=snapshot.stale)
 
 
-def _limit(asked: int, default: int) -> int:
-    if asked < 0:
+def _resolve_limit(requested: int, default: int) -> int:
+    if requested < 0:
         raise InvalidArgument(
             "alert.limit", "the limit cannot be negative", hint=f"pass 0 for the default of {default}"
         )
-    return min(asked or default, PAGE_MAX)
+    return min(requested or default, PAGE_MAX)
 
 
 async def add_status(context: FeatureContext, reply: Any) -> None:
