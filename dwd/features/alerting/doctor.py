@@ -1,4 +1,4 @@
-"""Checks that somebody would hear of trouble."""
+"""Checks that alerts would reach someone."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ SOURCE = "alerts"
 
 @frozen
 class Alerting:
-    """Who would hear of an alert."""
+    """The facts about alert delivery that the checks use."""
 
     channels: int = 0
     unheard: tuple[str, ...] = ()
-    """The critical rules whose alerts no channel would be sent."""
+    """The critical rules whose alerts are routed to no channel."""
     dead_letters: Mapping[str, int] = field(default_factory=dict)
-    """By channel."""
+    """The number of dead letters for each channel."""
 
 
 async def _gather(context: FeatureContext) -> Alerting:

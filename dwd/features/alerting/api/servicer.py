@@ -1,4 +1,4 @@
-"""The Alerts service. Any node changes the state, and the leader of control acts on it in its next round."""
+"""The Alerts service. Any node can change the state, and the control group's leader acts on it in its next round."""
 
 from __future__ import annotations
 
@@ -29,8 +29,6 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
@@ -59,14 +57,14 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     async def ListSilences(self, request: pb.ListSilencesRequest, context: Context) -> pb.ListSilencesReply:
         snapshot = await self._service.snapshot()
-        every = (*snapshot.stored.silences.values(), *snapshot.config.maintenance)
-        infos = (silence_info(snapshot, one) for one in every if one.ends_unix_ms > snapshot.unix_ms)
+        all_silences = (*snapshot.stored.silences.values(), *snapshot.config.maintenance)
+        infos = (silence_info(snapshot, silence) for silence in all_silences if silence.ends_unix_ms > snapshot.unix_ms)
         return pb.ListSilencesReply(silences=await in_turns(collect(infos, 1)))
 
     async def AddSilence(self, request: pb.AddSilenceRequest, context: Context) -> pb.SilenceInfo:
         def add(draft: Draft) -> Silence:
             starts = request.starts_unix_ms or draft.unix_ms
-            wanted = Silence(
+            requested = Silence(
                 matchers=checked_matchers(request.matchers, self._service.config().rules),
                 author=_caller(context),
                 comment=request.comment,
@@ -74,16 +72,16 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
                 ends_unix_ms=starts + request.seconds * 1000,
                 maintenance=request.maintenance,
             )
-            return silences.add_silence(draft, wanted)
+            return silences.add_silence(draft, requested)
 
-        made = await self._service.store.change(add)
-        return silence_info(self._now(), made)
+        added = await self._service.store.change(add)
+        return silence_info(self._get_last_snapshot(), added)
 
     async def EndSilence(self, request: pb.EndSilenceRequest, context: Context) -> pb.SilenceInfo:
         ended = await self._service.store.change(
             lambda draft: silences.end_silence(draft, request.id, by=_caller(context))
         )
-        return silence_info(self._now(), ended)
+        return silence_info(self._get_last_snapshot(), ended)
 
     async def ListAlertRules(self, request: pb.ListAlertRulesRequest, context: Context) -> pb.ListAlertRulesReply:
         return await queries.list_rules(self._context, request.name, forwarded=from_node(context))
@@ -94,13 +92,13 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             rule=rule.name,
             by=_caller(context),
             disabled=request.disabled if request.HasField("disabled") else None,
-            severity=_severity(request.severity),
+            severity=_parse_severity(request.severity),
             for_seconds=request.for_seconds if request.HasField("for_seconds") else None,
             clear_seconds=request.resolve_seconds if request.HasField("resolve_seconds") else None,
             threshold=request.threshold if request.HasField("threshold") else None,
         )
         await self._service.store.change(lambda draft: overrides.tune(draft, rule, change, reset=request.reset))
-        return rule_info(self._now(), rule)
+        return rule_info(self._get_last_snapshot(), rule)
 
     async def ListEscalations(self, request: pb.ListEscalationsRequest, context: Context) -> pb.ListEscalationsReply:
         known = (await self._service.snapshot()).stored.policies
@@ -110,16 +108,18 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         policy = Policy(
             name=request.name,
             matchers=checked_matchers(request.matchers, self._service.config().rules),
-            steps=tuple(Step(after_seconds=one.after_seconds, channels=tuple(one.channels)) for one in request.steps),
+            steps=tuple(
+                Step(after_seconds=step.after_seconds, channels=tuple(step.channels)) for step in request.steps
+            ),
             remind_seconds=request.remind_seconds,
-            group_by=tuple(spelled_label(one, self._service.config().rules) for one in request.group_by),
+            group_by=tuple(spelled_label(label, self._service.config().rules) for label in request.group_by),
         )
 
-        def keep(draft: Draft) -> None:  # the state was read just now, so this copy has a channel that is new
+        def store_policy(draft: Draft) -> None:  # the state was read just now, so this copy has a channel that is new
             channels = (channel.name for channel in self._service.config().channels)
             policies.set_policy(draft, policy, channels, by=_caller(context))
 
-        await self._service.store.change(keep)
+        await self._service.store.change(store_policy)
         return escalation_info(policy)
 
     async def RemoveEscalation(self, request: pb.RemoveEscalationRequest, context: Context) -> pb.RemoveEscalationReply:
@@ -133,31 +133,31 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         chosen = await self._service.store.change(
             lambda draft: outbox.retry(draft, request.ids, request.channel, by=_caller(context))
         )
-        return pb.ChangeDeliveriesReply(ids=[one.name for one in chosen])
+        return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
     async def DropDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
         chosen = await self._service.store.change(
             lambda draft: outbox.drop(draft, request.ids, request.channel, by=_caller(context))
         )
-        return pb.ChangeDeliveriesReply(ids=[one.name for one in chosen])
+        return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
     @property
     def _service(self) -> AlertService:
         return alert_service(self._context)
 
-    def _now(self) -> AlertSnapshot:
+    def _get_last_snapshot(self) -> AlertSnapshot:
         """Returns the alerts as the last change left them."""
         return self._service.snapshot_of(self._service.store.last)
 
     async def _changed(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
-        return pb.ChangeAlertsReply(alerts=await in_turns(alert_infos(self._now(), alerts)))
+        return pb.ChangeAlertsReply(alerts=await in_turns(alert_infos(self._get_last_snapshot(), alerts)))
 
 
 def _caller(context: Context) -> str:
     return str(peer_of(context))
 
 
-def _severity(text: str) -> Severity | None:
+def _parse_severity(text: str) -> Severity | None:
     if text and text.upper() not in Severity.__members__:
         raise InvalidArgument(
             "alert.severity", f"{text[:40]!r} is not a valid severity", hint="use one of: info, warning, critical"

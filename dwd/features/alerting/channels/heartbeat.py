@@ -1,4 +1,4 @@
-"""Pings the heartbeats of OpsGenie, which raises an alert when the pings stop. So a cluster that is gone is noticed."""
+"""Pings OpsGenie heartbeats. OpsGenie raises an alert when the pings stop, so a dead cluster is noticed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.runtime.worker import Progress
 
 
 class HeartbeatWorker:
-    """Pings while `is_watching` says that this node judges the rules of alerts."""
+    """Pings while `is_watching` says that this node evaluates the alert rules."""
 
     name = "alerting.heartbeat"
     idle_seconds = 30.0
@@ -26,8 +26,10 @@ class HeartbeatWorker:
         self._store, self._clock, self._is_watching = store, clock, is_watching
 
     async def work(self) -> Progress:
-        """Raises the first failure, after all were tried."""
-        names = [one.name for one in self._store.known() if one.genie.heartbeat] if self._is_watching() else []
+        """Pings every heartbeat, and then raises Unavailable for the first that failed."""
+        names = (
+            [channel.name for channel in self._store.known() if channel.genie.heartbeat] if self._is_watching() else []
+        )
         for name, outcome in zip(names, await asyncio.gather(*map(self._ping, names)), strict=True):
             if not isinstance(outcome, Delivered):
                 message = f"heartbeat ping failed for channel {name}: {outcome.reason}"

@@ -21,11 +21,11 @@ class ChannelSender:
 
     async def send(self, channel: str, notification: Notification) -> Outcome:
         try:
-            found, secrets = self._store.open_known(channel)
+            settings, secrets = self._store.open_known(channel)
             deliver = await lazy.load("dwd.features.alerting.channels.sender:deliver")
         except NotFound as error:
             return Refused(reason=error.message, hint=error.hint)
         except DwError as error:  # the keyring or the copy of control may be a moment behind
             return Retry(reason=error.message)
-        outcome: Outcome = await deliver(found, secrets, notification, clock=self._clock)
+        outcome: Outcome = await deliver(settings, secrets, notification, clock=self._clock)
         return outcome

@@ -27,7 +27,7 @@ QUIT_SECONDS = 1.0
 async def send_mail(
     channel: Channel, secrets: Secrets, notification: Notification, *, reach: EgressPolicy, seconds: float
 ) -> Outcome:
-    """Raises as `dwd.net.http.egress.connected` does."""
+    """Makes one delivery attempt. Raises whatever `dwd.net.http.egress.connected` raises."""
     server, mail = urlsplit(channel.endpoint), channel.mail
     outcome: Outcome | None = None
     try:
@@ -46,17 +46,19 @@ async def send_mail(
             )
             with closing(client):  # its transport owns the socket, and closes it
                 connection = await connected(server.hostname or "", server.port or 0, reach)
-                await client.connect(sock=connection, local_hostname=server.path[1:] or _own_name(connection))
+                await client.connect(sock=connection, local_hostname=server.path[1:] or _choose_ehlo_name(connection))
                 refusals, _ = await client.sendmail(mail.sender, mail.recipients, message)
-                outcome = _of_refusals([(to, one.code, one.message) for to, one in refusals.items()], secrets)
+                outcome = _classify_refusals(
+                    [(to, reply.code, reply.message) for to, reply in refusals.items()], secrets
+                )
                 with suppress(aiosmtplib.SMTPException):
                     await client.quit(timeout=QUIT_SECONDS)
     except (aiosmtplib.SMTPException, OSError, ValueError) as error:
-        return outcome or _of_error(error, secrets, seconds)
+        return outcome or _classify_error(error, secrets, seconds)
     return outcome
 
 
-def _own_name(connection: socket.socket) -> str:
+def _choose_ehlo_name(connection: socket.socket) -> str:
     """Returns the host's name if it is a full domain name, and else an address literal."""
     if DOMAIN.fullmatch(name := socket.gethostname()) and not name.endswith(".localdomain"):
         return name
@@ -64,18 +66,20 @@ def _own_name(connection: socket.socket) -> str:
     return f"[IPv6:{address}]" if ":" in address else f"[{address}]"
 
 
-def _of_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outcome:
-    """A refused recipient is not passed over in silence, though the others have the message."""
+def _classify_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outcome:
+    """Returns a failure if any recipient was refused, even though the others received the message."""
     if not refusals:
         return Delivered()
-    recipient, code, said = min(refusals, key=lambda refusal: refusal[1])
-    reason = f"the server returned {code} for {recipient}: {quoted(said, secrets)}"
+    recipient, code, reply_text = min(refusals, key=lambda refusal: refusal[1])
+    reason = f"the server returned {code} for {recipient}: {quoted(reply_text, secrets)}"
     return Retry(reason=reason) if code < 500 else Refused(reason=reason, hint="correct the channel's recipients")
 
 
-def _of_error(error: Exception, secrets: Secrets, seconds: float) -> Outcome:
+def _classify_error(error: Exception, secrets: Secrets, seconds: float) -> Outcome:
     if isinstance(error, aiosmtplib.SMTPRecipientsRefused):
-        return _of_refusals([(one.recipient, one.code, one.message) for one in error.recipients], secrets)
+        return _classify_refusals(
+            [(refusal.recipient, refusal.code, refusal.message) for refusal in error.recipients], secrets
+        )
     if isinstance(error, aiosmtplib.SMTPResponseException):
         if not 400 <= error.code < 600:
             return Retry(reason="the server's response is malformed")

@@ -1,4 +1,4 @@
-"""What the outbox needs of channels."""
+"""The interface through which the outbox uses channels."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from dwd.features.alerting.channels.core.channel import Channel
 from dwd.features.alerting.channels.core.notification import Notification, Outcome
 
 SEND_SECONDS = 10.0
-"""What one attempt may take, from resolving the name to the end of the answer."""
+"""The timeout of one attempt, from name resolution to the end of the response."""
 
 
 class ChannelPort(Protocol):
-    """The channels as this node's copy of control has them. Neither call needs a quorum, or wakes control."""
+    """The channels in the local replica of the control group. Neither call needs a quorum or wakes the group."""
 
     def known(self) -> tuple[Channel, ...]:
-        """Returns them by name. Raises Unavailable while this node has no copy of control."""
+        """Returns the channels sorted by name. Raises Unavailable without a local control group replica."""
         ...
 
     async def send(self, channel: str, notification: Notification) -> Outcome:

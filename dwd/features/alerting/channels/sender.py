@@ -1,4 +1,4 @@
-"""Sends notifications through channels, one attempt at a time. Trying again is the outbox's affair."""
+"""Sends notifications through channels, one attempt at a time. The outbox handles retries."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def deliver(
 ) -> Outcome:
     """Makes one attempt, and raises no DwError."""
     if channel.kind is Kind.EMAIL:
-        outcome = await _mail(channel, secrets, notification, seconds)
+        outcome = await _deliver_mail(channel, secrets, notification, seconds)
     else:
         request = request_for(channel, secrets, notification, clock.unix_ms())
         outcome = await post(channel, secrets, request, clock=clock, seconds=seconds)
@@ -82,36 +82,36 @@ async def post(
             status, retry_after = reply.status, reply.headers.get("Retry-After", "")
             # A generic webhook confirms by its status, so its body is not waited for: it may never end.
             if status // 100 != 2 or channel.kind is not Kind.WEBHOOK:
-                await _read(reply, body)
+                await _read_body(reply, body)
     except DwError as error:
         if not status:
-            return _failure(error)
+            return _classify_error(error)
     answer = Answer(status=status, retry_after=retry_after, body=bytes(body))
     return outcome_of(request, answer, secrets, clock.unix_ms())
 
 
 def reach_of(channel: Channel) -> EgressPolicy:
-    """What goes without TLS stays inside the networks that the channel names."""
+    """Returns the channel's egress policy. Traffic without TLS may reach only the channel's listed networks."""
     encrypted = channel.endpoint.startswith(("https://", "smtp://", "smtps://"))
     return EgressPolicy(networks=tuple(map(ip_network, channel.networks)), public=encrypted)
 
 
-async def _read(reply: aiohttp.ClientResponse, body: bytearray) -> None:
+async def _read_body(reply: aiohttp.ClientResponse, body: bytearray) -> None:
     while (room := ANSWER_BYTES_MAX - len(body)) and (piece := await reply.content.read(room)):
         body += piece
 
 
-async def _mail(channel: Channel, secrets: Secrets, notification: Notification, seconds: float) -> Outcome:
+async def _deliver_mail(channel: Channel, secrets: Secrets, notification: Notification, seconds: float) -> Outcome:
     try:
         send_mail: Callable[..., Awaitable[Outcome]] = await lazy.load(
             "dwd.features.alerting.channels.mailer:send_mail"
         )
         return await send_mail(channel, secrets, notification, reach=reach_of(channel), seconds=seconds)
     except DwError as error:
-        return _failure(error)
+        return _classify_error(error)
 
 
-def _failure(error: DwError) -> Outcome:
+def _classify_error(error: DwError) -> Outcome:
     if isinstance(error, PermissionDenied):
         return Refused(reason=error.message, hint=ALLOW)
     return Retry(reason=error.message)

@@ -1,4 +1,4 @@
-"""Keeps channels as records of control. Their secrets are sealed, and a rotation of the keyring seals them anew."""
+"""Stores channels in the control group. Their secrets are encrypted, and a keyring rotation re-encrypts them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ BYTES_MAX = PAGE_BYTES // 2
 
 
 class ChannelStore:
-    """Calls that wait are linearizable, and raise what `Records` raises. The others read this node's copy."""
+    """The stored channels.
+
+    Async methods are linearizable, and raise whatever `Records` raises. The others read the local replica.
+    """
 
     def __init__(self, *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
         self._view = meta.view
@@ -28,32 +31,36 @@ class ChannelStore:
         self._known: dict[str, Kept[Channel]] = {}
 
     def known(self) -> tuple[Channel, ...]:
-        """Returns the channels by name."""
-        return tuple(kept.value for kept in self._copy().values())
+        """Returns the channels sorted by name."""
+        return tuple(record.value for record in self._read_local().values())
 
     def open_known(self, name: str) -> tuple[Channel, Secrets]:
         """Returns a channel with the secrets of the same revision. Raises NotFound, Corrupt, VersionRefused."""
-        return self._opened(name, self._copy().get(name))
+        return self._opened(name, self._read_local().get(name))
 
     async def open(self, name: str) -> tuple[Channel, Secrets]:
         """Does what `open_known` does, with the newest revision."""
         return self._opened(name, await self._records.find(name))
 
     async def all(self) -> tuple[Channel, ...]:
-        """Returns the channels by name."""
-        return tuple([kept.value async for kept in self._records.each()])
+        """Returns the channels sorted by name."""
+        return tuple([record.value async for record in self._records.each()])
 
     async def find(self, name: str) -> Channel:
-        """Raises NotFound."""
-        if (kept := await self._records.find(name)) is None:
-            raise _missing(name)
-        return kept.value
+        """Returns the channel with this name. Raises NotFound."""
+        if (record := await self._records.find(name)) is None:
+            raise _make_not_found(name)
+        return record.value
 
     async def add(self, channel: Channel, secrets: Secrets, *, replace: bool) -> None:
-        """Keeps a channel that has been checked. Raises AlreadyExists, and InvalidArgument where there is no room."""
-        others = [kept async for kept in self._records.each() if kept.name != channel.name]
+        """Stores a validated channel. Raises AlreadyExists, or InvalidArgument at the count or size limit."""
+        others = [record async for record in self._records.each() if record.name != channel.name]
         secret = to_json(secrets)
-        size = len(to_json(channel)) + len(secret) + sum(len(to_json(one.value)) + len(one.sealed) for one in others)
+        size = (
+            len(to_json(channel))
+            + len(secret)
+            + sum(len(to_json(record.value)) + len(record.sealed) for record in others)
+        )
         if len(others) >= CHANNELS_MAX or size > BYTES_MAX:
             message = f"cannot add another channel: the cluster already has {len(others)}"
             raise InvalidArgument("alert.channels_full", message, hint="remove one with `dwctl alert channels remove`")
@@ -66,22 +73,22 @@ class ChannelStore:
             raise AlreadyExists("alert.channel_exists", message, hint="pass --replace to overwrite it") from None
 
     async def remove(self, name: str) -> None:
-        """Raises NotFound."""
+        """Deletes the channel. Raises NotFound."""
         await self.find(name)
         await self._records.remove(name)
 
-    def _copy(self) -> dict[str, Kept[Channel]]:
-        """Decodes only when a channel has changed: other records change far more often."""
+    def _read_local(self) -> dict[str, Kept[Channel]]:
+        """Returns the local replica's channels. They are cached, because other records change far more often."""
         if (rows := self._view.records(f"{KIND}/")) != self._rows:
-            self._rows, self._known = rows, {kept.name: kept for kept in self._records.known(self._view)}
+            self._rows, self._known = rows, {record.name: record for record in self._records.known(self._view)}
         return self._known
 
     def _opened(self, name: str, kept: Kept[Channel] | None) -> tuple[Channel, Secrets]:
         if kept is None:
-            raise _missing(name)
+            raise _make_not_found(name)
         return kept.value, from_json(Secrets, self._records.secret(kept))
 
 
-def _missing(name: str) -> NotFound:
+def _make_not_found(name: str) -> NotFound:
     hint = "see `dwctl alert channels list`"
     return NotFound("alert.no_such_channel", f"channel {name[:64]!r} not found", hint=hint)

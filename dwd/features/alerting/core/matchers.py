@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 MATCHERS_MAX = 16
 _FORM = re.compile(r"([a-zA-Z_][a-zA-Z0-9_]{0,63})(=~|!~|!=|=)([^\x00-\x1f\x7f]{0,256})")
 _REGULAR = re.compile(r"\.[*+]|\||^\^|\$$")
-"""What people write after "=~" who know it from Prometheus, or from `dwctl metrics`."""
+"""Detects regular expressions, which users of Prometheus or `dwctl metrics` may write after "=~"."""
 
 
 @frozen
@@ -23,9 +23,9 @@ class Matcher:
     value: str
 
     def holds(self, labels: Mapping[str, str]) -> bool:
-        found = labels.get(self.label, "")
-        same = _fits(found, self.value) if self.operator.endswith("~") else found == self.value
-        return same != self.operator.startswith("!")
+        actual = labels.get(self.label, "")
+        matches = _matches_wildcard(actual, self.value) if self.operator.endswith("~") else actual == self.value
+        return matches != self.operator.startswith("!")
 
     def __str__(self) -> str:
         return f"{self.label}{self.operator}{self.value}"
@@ -43,24 +43,24 @@ def all_match(matchers: Iterable[Matcher], labels: Mapping[str, str]) -> bool:
     return all(matcher.holds(labels) for matcher in matchers)
 
 
-def _fits(text: str, pattern: str) -> bool:
-    """Compiles nothing: `fnmatch` would do that on the event loop, and keep thousands of any reader's patterns."""
+def _matches_wildcard(text: str, pattern: str) -> bool:
+    """Matches without `fnmatch`, which would compile on the event loop and cache thousands of users' patterns."""
     first, *rest = pattern.split("*")
     if not rest or not text.startswith(first):
         return text == pattern
-    at = len(first)
+    position = len(first)
     for piece in rest[:-1]:
-        if (at := text.find(piece, at)) < 0:
+        if (position := text.find(piece, position)) < 0:
             return False
-        at += len(piece)
-    return text.endswith(rest[-1], at)
+        position += len(piece)
+    return text.endswith(rest[-1], position)
 
 
 def _parse(text: str) -> Matcher:
-    if (found := _FORM.fullmatch(text)) is None:
+    if (match := _FORM.fullmatch(text)) is None:
         hint = "use the form node=n1, rule!=NodeDown or 'node=~edge-*'"
         raise InvalidArgument("alert.matcher", f"{text[:64]!r} is not a valid matcher", hint=hint)
-    if found[2].endswith("~") and _REGULAR.search(found[3]):
+    if match[2].endswith("~") and _REGULAR.search(match[3]):
         message = f"{text[:64]!r} looks like a regular expression, which matchers do not support"
         raise InvalidArgument("alert.matcher", message, hint="use * as the only wildcard, as in 'node=~edge-*'")
-    return Matcher(label=found[1], operator=found[2], value=found[3])
+    return Matcher(label=match[1], operator=match[2], value=match[3])

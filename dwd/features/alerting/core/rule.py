@@ -1,4 +1,4 @@
-"""A rule: when an alert is raised, how loudly, and what its reader needs to know and to type."""
+"""Defines an alert rule: its condition, its severity, and the explanation and command for the operator."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Inhibition:
 
 @frozen
 class Rule:
-    """One row of the table. `summary` and `command` name labels in braces: "dwctl why {node}".
+    """One alert rule. `summary` and `command` name labels in braces: "dwctl why {node}".
 
     An alert fires once its condition has held for `for_seconds`. It is resolved once the condition has not held for
     `clear_seconds`. Alerts that agree in the labels `group_by` are sent as one message.
@@ -64,7 +64,7 @@ class Rule:
         return self.condition.limit
 
     def with_threshold(self, threshold: float) -> Rule:
-        """A rule without a threshold stays as it is."""
+        """Returns the rule with a new threshold, or unchanged if it has none."""
         return self if self.threshold is None else replace(self, condition=self.condition.with_limit(threshold))
 
     def summary_of(self, labels: Labels) -> str:
@@ -72,7 +72,7 @@ class Rule:
         return filled(self.summary, lambda name: values.get(name, name.upper()))
 
     def command_of(self, labels: Labels) -> str:
-        """Fills in the labels, quoted for a shell. A label that is missing stands in capitals."""
+        """Returns the command with shell-quoted labels filled in. A missing label appears as its name in capitals."""
         values = dict(labels)
         return filled(self.command, lambda name: shell_word(values.get(name, name.upper())))
 

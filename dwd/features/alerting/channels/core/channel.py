@@ -1,6 +1,6 @@
-"""A channel: where it sends to, and which alerts it takes.
+"""Defines a channel: its destination, and the alerts that it receives.
 
-Hazard: channels are records of control. These types may only gain fields, and those need defaults.
+Hazard: channels are stored in the control group. These types may only gain fields, and those need defaults.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class OpsGenieOptions:
 
 @frozen
 class Mail:
-    """What only e-mail has."""
+    """The options specific to e-mail."""
 
     sender: str = ""
     recipients: tuple[str, ...] = ()
@@ -53,21 +53,21 @@ class Mail:
 
 @frozen
 class Channel:
-    """All that may be shown of a channel."""
+    """A channel's settings, without its secrets."""
 
     name: str
     kind: Kind
     endpoint: str = ""
-    """Scheme, host and port. OpsGenie and e-mail may have a path. That of a webhook is among its secrets."""
+    """The scheme, host and port. OpsGenie and e-mail may add a path. A webhook's path is stored as a secret."""
     severities: tuple[Severity, ...] = tuple(Severity)
-    """Without any it gets only what names it, as a step of escalation does."""
+    """If this is empty, the channel receives only what is addressed to it by name, as in an escalation step."""
     matchers: tuple[Matcher, ...] = ()
     reports: bool = False
-    """It gets reports, such as the monthly one of SLOs."""
+    """Whether the channel receives reports, such as the monthly SLO report."""
     networks: tuple[str, ...] = ()
     """The private networks that its address may lie in."""
     authority: bytes = b""
-    """The authority (PEM) that signed the server's certificate, where the system does not know it."""
+    """The CA certificate (PEM) for the server, if the system does not already trust it."""
     genie: OpsGenieOptions = OpsGenieOptions()
     mail: Mail = Mail()
     changed_unix_ms: int = 0
@@ -80,7 +80,7 @@ class Channel:
 
 @frozen
 class Secrets:
-    """What is sealed: the whole URL of a webhook, and a routing key, API key, signing key or password."""
+    """A channel's encrypted values: a webhook's full URL, and a routing key, API key, signing key or password."""
 
     url: str = field(default="", repr=False)
     key: str = field(default="", repr=False)

@@ -1,4 +1,4 @@
-"""A request to a vendor, and what its answer means.
+"""Defines HTTP requests to vendors, and classifies their responses.
 
 Source: RFC 9110, 10.2.3 (Retry-After) and 15 (status codes).
 """
@@ -19,19 +19,19 @@ from dwd.features.alerting.channels.core.message_text import fitted, one_line
 from dwd.features.alerting.channels.core.notification import Delivered, Outcome, Refused, Retry
 
 ANSWER_BYTES_MAX = 32 * 1024
-"""No more of an answer is read."""
+"""Only this much of a response body is read."""
 WAIT_SECONDS_MAX = 3_600.0
-"""A vendor that asks for a longer wait gets this one."""
+"""The cap on the wait that a vendor can request."""
 QUOTE_BYTES_MAX = 160
 NEW_SECRET = "set a valid key or URL with `dwctl alert channels add --replace`"  # noqa: S105
-_PASSING = frozenset({408, 409, 423, 425, 429})
-"""The statuses of 4xx that may pass without anybody's doing."""
+_TRANSIENT_STATUSES = frozenset({408, 409, 423, 425, 429})
+"""The 4xx statuses that are worth retrying."""
 _TOKEN = re.compile(r"[\w+/=%-]{24,}")
 
 
 @frozen
 class Answer:
-    """What a vendor said. `body` is the beginning of it at most."""
+    """A vendor's HTTP response. `body` may be truncated."""
 
     status: int
     retry_after: str = ""
@@ -48,7 +48,7 @@ class Answer:
 
 @frozen
 class Request:
-    """A POST of JSON. `confirms` tells the vendor's own yes from any other 2xx, such as a proxy's page."""
+    """A JSON POST request. `confirms` distinguishes the vendor's success from other 2xx, such as a proxy's page."""
 
     url: str = field(repr=False)
     body: bytes = field(repr=False)
@@ -71,23 +71,23 @@ def outcome_of(request: Request, answer: Answer, secrets: Secrets, now_unix_ms: 
     if status // 100 == 3:
         hint = "redirects are not followed; add the channel with its final address"
         return Refused(reason=f"the server returned a redirect ({status})", hint=hint)
-    if status // 100 != 4 or status in _PASSING:
-        return Retry(reason=f"the server returned {status}", after_seconds=_wait(answer, now_unix_ms))
-    said = quoted(_complaint(answer), secrets)
-    return Refused(reason=f"the server returned {status}" + (f": {said}" if said else ""), hint=NEW_SECRET)
+    if status // 100 != 4 or status in _TRANSIENT_STATUSES:
+        return Retry(reason=f"the server returned {status}", after_seconds=_parse_retry_after(answer, now_unix_ms))
+    detail = quoted(_extract_error_message(answer), secrets)
+    return Refused(reason=f"the server returned {status}" + (f": {detail}" if detail else ""), hint=NEW_SECRET)
 
 
 def quoted(text: str, secrets: Secrets) -> str:
-    """Returns a short line of what a server said, without the secrets that it may have repeated."""
+    """Returns a server's message as one short line, with any echoed secrets redacted."""
     path = secrets.url.partition("://")[2].partition("/")[2]
-    pieces = {secrets.key, secrets.url, path, *(one for one in re.split(r"[/?&=]", path) if len(one) >= 6)}
+    pieces = {secrets.key, secrets.url, path, *(segment for segment in re.split(r"[/?&=]", path) if len(segment) >= 6)}
     for piece in sorted(pieces - {""}, key=len, reverse=True):
         text = text.replace(piece, "\0")
     return fitted(one_line(_TOKEN.sub("\0", text).replace("\0", REDACTED)), QUOTE_BYTES_MAX)
 
 
-def _complaint(answer: Answer) -> str:
-    """Returns the vendor's own words for a refusal. A page of HTML has none."""
+def _extract_error_message(answer: Answer) -> str:
+    """Returns the error message in the response, or an empty string for an HTML page."""
     error = answer.member("error")
     errors = answer.member("errors")
     candidates = (
@@ -96,11 +96,11 @@ def _complaint(answer: Answer) -> str:
         answer.member("message"),
         None if answer.body.lstrip()[:1] in b"<{[" else answer.body.decode(errors="replace"),
     )
-    return next((one for one in candidates if isinstance(one, str)), "")
+    return next((candidate for candidate in candidates if isinstance(candidate, str)), "")
 
 
-def _wait(answer: Answer, now_unix_ms: int) -> float:
-    """Reads Retry-After as seconds or as a date. Discord says it in the body."""
+def _parse_retry_after(answer: Answer, now_unix_ms: int) -> float:
+    """Returns the seconds to wait from Retry-After, a number or a date. Discord sends it in the body."""
     text = answer.retry_after or str(answer.member("retry_after"))
     try:
         seconds = float(text)

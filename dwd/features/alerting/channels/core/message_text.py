@@ -69,7 +69,7 @@ def details(notification: Notification) -> str:
 
 def details_without_files(notification: Notification) -> str:
     """Returns the body for a channel that cannot carry attachments, and says which they are."""
-    names = ", ".join(one.name for one in notification.attachments)
+    names = ", ".join(attachment.name for attachment in notification.attachments)
     left_out = f"Attachments omitted (not supported by this channel): {names}" if names else ""
     return "\n\n".join(filter(None, (details(notification), left_out)))
 

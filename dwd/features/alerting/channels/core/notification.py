@@ -1,6 +1,6 @@
-"""What a channel is asked to say, and what came of it.
+"""Defines notifications and the outcomes of sending them.
 
-Hazard: the outbox keeps notifications in control. These types may only gain fields, and those need defaults.
+Hazard: the outbox stores notifications in the control group. These types may only gain fields, and those need defaults.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class Notification:
     alerts_left_out: int = 0
     """How many alerts the group has beyond `alerts`."""
     command: str = ""
-    """The command that helps."""
+    """The suggested command."""
     runbook: str = ""
     by: str = ""
     """Who acknowledged or resolved it, where a person did."""
@@ -71,16 +71,16 @@ class Notification:
 
 @frozen(kw_only=False)
 class Delivered:
-    """The vendor took the notification."""
+    """The vendor accepted the notification."""
 
 
 @frozen
 class Retry:
-    """The vendor may or may not have it, and another attempt can succeed. `reason` holds no secret."""
+    """The notification may or may not have arrived, and a retry can succeed. `reason` contains no secret."""
 
     reason: str
     after_seconds: float = 0.0
-    """The least wait that the vendor asked for."""
+    """The minimum wait that the vendor asked for."""
 
 
 @frozen

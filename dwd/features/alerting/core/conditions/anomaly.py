@@ -1,11 +1,11 @@
 """Finds a value that is unusual for its time of day, or of the week.
 
-What is expected at a time is the median of the same time in the other seasons. A residual is a value less that. The
+The baseline is the median of the same time in the other seasons. A residual is a value minus its baseline. The
 score is the newest residual in units of the usual one:
 
     z = residual / (1.4826 * median of |earlier residuals|)
 
-Medians make it robust: an incident last week neither moves what is expected nor widens what is usual.
+Medians make it robust: an incident last week neither shifts the baseline nor widens the spread.
 
 Source: the modified z-score of Iglewicz and Hoaglin, "How to Detect and Handle Outliers" (1993).
 """
@@ -23,11 +23,11 @@ from dwd.runtime.observability.query import Labels, Span
 
 SAMPLES_MIN = 100
 SEASONS_MIN = 3
-"""The fewest values whose median ignores an odd one."""
+"""The fewest values whose median ignores an outlier."""
 TO_DEVIATION = 1.4826
 """Makes the median of absolute residuals the standard deviation, where they are normally distributed."""
 SPREAD_SHARE_MIN = 0.1
-"""The usual residual is taken to be at least this share of what is expected: busy hours vary more than quiet ones."""
+"""The minimum spread as a share of the baseline, because busy hours vary more than quiet ones."""
 EVERY_SECONDS = 300
 
 
@@ -41,9 +41,9 @@ class Score:
 
 @frozen
 class Anomaly(SignalCondition):
-    """Holds of each series whose score is beyond `z`. A sample is the signal over its window.
+    """Is true for each series whose score exceeds `z`. A sample is the signal over its window.
 
-    `spread_min` is the least that counts as the usual residual. Without it, any stir of a flat series would alarm.
+    `spread_min` is a floor for the typical residual. Without it, any change in a flat series would alert.
     """
 
     season_seconds: int
@@ -77,36 +77,36 @@ class Anomaly(SignalCondition):
             )
         instances, clear, doubts = [], [], []
         for labels, series in self.signal.series(readings, self.span).items():
-            found = score(series.values, self.season_seconds // self.span.step, self.spread_min)
-            if found is None:
+            result = score(series.values, self.season_seconds // self.span.step, self.spread_min)
+            if result is None:
                 reason = (
                     f"anomaly detection needs a current value, {SAMPLES_MIN} samples and {SEASONS_MIN} earlier seasons"
                 )
                 doubts.append(MissingData(reason=reason, labels=labels))
-            elif (found.z if self.rises_only else abs(found.z)) > self.z:
-                instances.append(self._instance(labels, found))
+            elif (result.z if self.rises_only else abs(result.z)) > self.z:
+                instances.append(self._make_instance(labels, result))
             else:
                 clear.append(labels)
         return self.signal.findings(readings, instances, clear, doubts)
 
-    def _instance(self, labels: Labels, found: Score) -> Instance:
+    def _make_instance(self, labels: Labels, result: Score) -> Instance:
         show = self.signal.unit.show
         explanation = (
-            f"Expected at this time: {show(found.expected)}. Observed: {show(found.seen)}. The difference is "
-            f"{abs(found.z):.1f} times the typical deviation of {found.samples} samples; the limit is "
+            f"Expected at this time: {show(result.expected)}. Observed: {show(result.seen)}. The difference is "
+            f"{abs(result.z):.1f} times the typical deviation of {result.samples} samples; the limit is "
             f"{self.z:g}."
         )
-        return Instance(labels=labels, value=found.z, explanation=explanation)
+        return Instance(labels=labels, value=result.z, explanation=explanation)
 
     def __str__(self) -> str:
-        way = "above" if self.rises_only else "away from"
+        side = "above" if self.rises_only else "away from"
         season = Unit.SECONDS.show(self.season_seconds)
-        return f"{self.signal} is more than {self.z:g} deviations {way} its seasonal baseline (period {season})"
+        return f"{self.signal} is more than {self.z:g} deviations {side} its seasonal baseline (period {season})"
 
 
 def score(values: Sequence[float | None], period: int, spread_min: float) -> Score | None:
-    """Scores the last value. A season has `period` points. None: it is a gap, or there is too little to go by."""
-    *past, seen = values
+    """Scores the last value, given `period` points per season. Returns None if it is missing or history is short."""
+    *past, latest = values
     phases = [[value for value in past[phase::period] if value is not None] for phase in range(period)]
     residuals = [
         abs(value - median(phase[:index] + phase[index + 1 :]))
@@ -114,9 +114,9 @@ def score(values: Sequence[float | None], period: int, spread_min: float) -> Sco
         if len(phase) >= SEASONS_MIN
         for index, value in enumerate(phase)
     ]
-    alike = phases[len(past) % period]
-    if seen is None or len(alike) < SEASONS_MIN or len(residuals) < SAMPLES_MIN:
+    same_phase = phases[len(past) % period]
+    if latest is None or len(same_phase) < SEASONS_MIN or len(residuals) < SAMPLES_MIN:
         return None
-    expected = median(alike)
+    expected = median(same_phase)
     spread = max(TO_DEVIATION * median(residuals), SPREAD_SHARE_MIN * abs(expected), spread_min)
-    return Score(expected=expected, seen=seen, z=(seen - expected) / spread, samples=len(residuals))
+    return Score(expected=expected, seen=latest, z=(latest - expected) / spread, samples=len(residuals))

@@ -20,7 +20,7 @@ from dwd.runtime.observability.query import Labels
 
 @frozen(kw_only=False)
 class Both:
-    """Holds where both hold. The second has the labels of the first, or some of them."""
+    """Is true where both conditions are. The second's labels must be a subset of the first's."""
 
     first: Condition
     second: Condition
@@ -45,10 +45,12 @@ class Both:
 
     def judge(self, readings: Readings) -> ConditionResult:
         first, second = self.first.judge(readings), self.second.judge(readings)
-        verdicts = {labels: second.verdict(_only(labels, self.second.labels)) for labels in first.holding}
+        verdicts = {labels: second.verdict(_select_labels(labels, self.second.labels)) for labels in first.holding}
         unknown = (labels for labels, verdict in verdicts.items() if verdict is ConditionState.UNKNOWN)
         return ConditionResult(
-            instances=tuple(one for one in first.instances if verdicts[one.labels] is ConditionState.HOLDS),
+            instances=tuple(
+                instance for instance in first.instances if verdicts[instance.labels] is ConditionState.HOLDS
+            ),
             clear=first.clear | {labels for labels, verdict in verdicts.items() if verdict is ConditionState.CLEAR},
             doubts=(*first.doubts, *(MissingData(reason=second.doubts[0].reason, labels=labels) for labels in unknown)),
         )
@@ -59,7 +61,7 @@ class Both:
 
 @frozen(kw_only=False)
 class Incomplete:
-    """Holds where `first` holds. But nothing is clear while `blind` holds, which says that numbers are left out."""
+    """Is true where `first` is. While `blind` is true, data is missing, so no instance counts as clear."""
 
     first: Condition
     blind: Condition
@@ -84,10 +86,10 @@ class Incomplete:
         return (*self.first.needs(), *self.blind.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
-        found = self.first.judge(readings)
+        result = self.first.judge(readings)
         if not self.blind.judge(readings).instances:
-            return found
-        return ConditionResult(instances=found.instances, doubts=(*found.doubts, MissingData(reason=self.reason)))
+            return result
+        return ConditionResult(instances=result.instances, doubts=(*result.doubts, MissingData(reason=self.reason)))
 
     def __str__(self) -> str:
         return str(self.first)
@@ -95,7 +97,7 @@ class Incomplete:
 
 @frozen
 class Absence:
-    """Holds of each thing that is `expected` and has no series in the signal. Both have the same labels."""
+    """Is true for each instance of `expected` that has no series in the signal. Both have the same labels."""
 
     signal: Signal
     expected: Condition
@@ -132,5 +134,5 @@ class Absence:
         return f"{self.signal} is absent where {self.expected}"
 
 
-def _only(labels: Labels, names: tuple[str, ...]) -> Labels:
+def _select_labels(labels: Labels, names: tuple[str, ...]) -> Labels:
     return tuple(pair for pair in labels if pair[0] in names)

@@ -19,12 +19,12 @@ class ConditionState(Enum):
     HOLDS = "holds"
     CLEAR = "clear"
     UNKNOWN = "unknown"
-    """It could not be judged. Such an alert neither fires nor is resolved."""
+    """The condition could not be evaluated. Its alert neither fires nor is resolved."""
 
 
 @frozen
 class Instance:
-    """One thing of which a condition holds. The explanation is a whole sentence."""
+    """One label set for which a condition is true. The explanation is a whole sentence."""
 
     labels: Labels
     value: float
@@ -61,7 +61,7 @@ class ConditionResult:
 
 @frozen(kw_only=False)
 class Need:
-    """One question to the history."""
+    """One query to the metrics history."""
 
     query: Query
     span: Span = NOW
@@ -69,22 +69,22 @@ class Need:
 
 @frozen
 class Readings:
-    """The answers of the history, and whose numbers they may lack. Nodes go by their names."""
+    """The results of metrics queries, and the names of the nodes whose data may be missing."""
 
     series: Mapping[Need, tuple[Series, ...]]
     now_unix_ms: int
     silent: frozenset[str] = frozenset()
     """The nodes that did not answer."""
     down: frozenset[str] = frozenset()
-    """The nodes that control knows to be down. They serve nothing, so totals are whole without them."""
+    """The nodes that the control group lists as down. They serve nothing, so totals are complete without them."""
     unready: frozenset[str] = frozenset()
     """The nodes whose workers may not have fed their gauges: they have just started, or do not report."""
     leader_unready: bool = False
-    """Whether that is so of the gauges that only the leader of control reports."""
+    """Whether the gauges that only the control group's leader reports may still be unset."""
 
 
 class Condition(Protocol):
-    """`str` gives it in words."""
+    """A test on metrics that raises alerts. `str` describes it in words."""
 
     @property
     def labels(self) -> tuple[str, ...]:
@@ -93,12 +93,12 @@ class Condition(Protocol):
 
     @property
     def every_seconds(self) -> int:
-        """How often it is worth judging."""
+        """The evaluation interval."""
         ...
 
     @property
     def limit(self) -> float | None:
-        """The number that operators may tune. None where there is none."""
+        """The threshold that operators may tune, if there is one."""
         ...
 
     def with_limit(self, limit: float) -> Condition: ...

@@ -1,4 +1,4 @@
-"""Says when something that is being used up will be gone.
+"""Predicts when a shrinking resource will run out.
 
 Source: the line is fitted by least squares, as Prometheus's `predict_linear` does, so that both come to one result.
 """
@@ -19,7 +19,7 @@ EVERY_SECONDS = 600
 
 @frozen
 class Forecast(SignalCondition):
-    """Holds of each series that will reach 0 within so many seconds, if it goes on falling as it did in the span."""
+    """Is true for each series that will reach 0 within `within_seconds` if its trend over `span` continues."""
 
     span: Span
     within_seconds: float
@@ -48,12 +48,12 @@ class Forecast(SignalCondition):
             if fall is None:
                 doubts.append(MissingData(reason=f"a forecast needs {SAMPLES_MIN} samples", labels=labels))
             elif fall > 0 and left / fall <= self.within_seconds:
-                instances.append(self._instance(labels, left, fall, readings.now_unix_ms))
+                instances.append(self._make_instance(labels, left, fall, readings.now_unix_ms))
             else:
                 clear.append(labels)
         return self.signal.findings(readings, instances, clear, doubts)
 
-    def _instance(self, labels: Labels, left: float, fall: float, now_unix_ms: int) -> Instance:
+    def _make_instance(self, labels: Labels, left: float, fall: float, now_unix_ms: int) -> Instance:
         seconds, show = left / fall, self.signal.unit.show
         day, _, _ = format_time(now_unix_ms + round(seconds * 1000)).partition(" ")
         pace = f"{show(left)} left, decreasing by {show(fall * DAY_SECONDS)} per day"

@@ -1,6 +1,6 @@
-"""Conditions that hold a number against a limit: a level, what a counter gained, and the ratio of two signals.
+"""Conditions that compare a number with a limit: a level, a counter's increase, or the ratio of two signals.
 
-Each has a sentence, `says`, in which `{value}` stands for the number that was seen.
+Each has a message template, `says`, in which `{value}` stands for the observed number.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _OPERATORS = {Is.ABOVE: operator.gt, Is.AT_LEAST: operator.ge, Is.BELOW: operato
 
 @frozen(kw_only=False)
 class Threshold(SignalCondition):
-    """Holds of each series that is beyond the bound."""
+    """Is true for each series that is beyond the bound."""
 
     comparison: Is = Is.ABOVE
     bound: float = 0
@@ -51,7 +51,7 @@ class Threshold(SignalCondition):
     def judge(self, readings: Readings) -> ConditionResult:
         values = self.signal.values(readings)
         beyond = {labels: value for labels, value in values.items() if self.comparison.holds(value, self.bound)}
-        instances = _instances(beyond, self.says, self.signal.unit, self.limit)
+        instances = _make_instances(beyond, self.says, self.signal.unit, self.limit)
         return self.signal.findings(readings, instances, values.keys() - beyond.keys())
 
     def __str__(self) -> str:
@@ -62,7 +62,7 @@ class Threshold(SignalCondition):
 
 @frozen(kw_only=False)
 class Rate(SignalCondition):
-    """Holds of each counter that gained at least so much in the signal's window."""
+    """Is true for each counter that increased by `at_least` or more in the signal's window."""
 
     at_least: float
     says: str
@@ -84,7 +84,7 @@ class Rate(SignalCondition):
 
 @frozen
 class Ratio:
-    """Holds where `part` is a share of `whole` beyond the bound. A whole under `whole_min` is too little to alarm."""
+    """Is true where `part` divided by `whole` is beyond the bound. A `whole` below `whole_min` never alerts."""
 
     part: Signal
     whole: Signal
@@ -115,7 +115,7 @@ class Ratio:
         parts, wholes = self.part.values(readings), self.whole.values(readings)
         shares = {key: parts[key] / whole for key, whole in wholes.items() if whole >= self.whole_min and key in parts}
         beyond = {labels: share for labels, share in shares.items() if self.comparison.holds(share, self.bound)}
-        instances = _instances(beyond, self.says, Unit.SHARE, self.bound)
+        instances = _make_instances(beyond, self.says, Unit.SHARE, self.bound)
         return self.whole.findings(readings, instances, wholes.keys() - beyond.keys())
 
     def __str__(self) -> str:
@@ -123,10 +123,10 @@ class Ratio:
         return f"{self.part} is {self.comparison.words} {Unit.SHARE.show(self.bound)} of {self.whole}{enough}"
 
 
-def _instances(values: Mapping[Labels, float], says: str, unit: Unit, limit: float | None) -> Iterable[Instance]:
-    """A limit that only says "any at all" is not worth naming."""
-    named = "" if not limit or (unit is Unit.COUNT and limit == 1) else f"; the limit is {unit.show(limit)}"
+def _make_instances(values: Mapping[Labels, float], says: str, unit: Unit, limit: float | None) -> Iterable[Instance]:
+    """Returns an instance for each value. Explanations omit a limit that any occurrence would reach."""
+    suffix = "" if not limit or (unit is Unit.COUNT and limit == 1) else f"; the limit is {unit.show(limit)}"
     return (
-        Instance(labels=labels, value=value, explanation=f"{says.format(value=unit.show(value))}{named}.")
+        Instance(labels=labels, value=value, explanation=f"{says.format(value=unit.show(value))}{suffix}.")
         for labels, value in values.items()
     )

@@ -1,4 +1,4 @@
-"""A signal: the numbers that a condition looks at, who reports them, and how people read them."""
+"""Defines a signal: the metric query that a condition evaluates, its unit, and which nodes report it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.runtime.observability.query import NODE, NOW, Labels, Query, Read, Seri
 MEMBER = "member"
 """The label of a gauge that is about another node. Alerts call it `node`."""
 LIVE_SECONDS = 4
-"""Gauges are read as they stand, so they are worth judging often."""
+"""The evaluation interval for gauges. It is short, because their values are read live."""
 SAMPLED_SECONDS = 20
 JUDGEMENTS_IN_WINDOW = 60
 """A long window is read from disk, and changes little from one sample to the next."""
@@ -34,7 +34,7 @@ class Unit(Enum):
             case Unit.FLAG | Unit.COUNT:
                 return f"{value:,.1f}".removesuffix(".0")
             case Unit.SECONDS:
-                return _seconds(max(0, value))
+                return _format_seconds(max(0, value))
             case Unit.BYTES:
                 return format_bytes(round(value))
             case Unit.SHARE:
@@ -47,7 +47,7 @@ class Unit(Enum):
 
 @frozen
 class Signal:
-    """`of_leader` says that only the leader of control reports the metric."""
+    """A metric query with its unit. `of_leader` means that only the control group's leader reports the metric."""
 
     query: Query
     unit: Unit = Unit.COUNT
@@ -67,11 +67,11 @@ class Signal:
         return Need(self.query, span)
 
     def series(self, readings: Readings, span: Span = NOW) -> dict[Labels, Series]:
-        return {_labels(one): one for one in readings.series[self.need(span)]}
+        return {_to_alert_labels(result): result for result in readings.series[self.need(span)]}
 
     def values(self, readings: Readings) -> dict[Labels, float]:
-        """Returns where each series stands now."""
-        return {labels: one.last for labels, one in self.series(readings).items() if one.last is not None}
+        """Returns the latest value of each series."""
+        return {labels: series.last for labels, series in self.series(readings).items() if series.last is not None}
 
     def findings(
         self,
@@ -80,15 +80,15 @@ class Signal:
         clear: Iterable[Labels],
         doubts: Iterable[MissingData] = (),
     ) -> ConditionResult:
-        """Adds the doubts that follow from missing nodes. A total that lacks a working node clears nothing."""
+        """Builds the result, noting the nodes whose data is missing. A total that lacks a live node clears no alert."""
         partial = not self.of_leader and NODE not in self.query.by and readings.silent - readings.down
         return ConditionResult(
             instances=tuple(instances),
             clear=frozenset(() if partial else clear),
-            doubts=(*self._missing_data(readings), *doubts),
+            doubts=(*self._find_missing_data(readings), *doubts),
         )
 
-    def _missing_data(self, readings: Readings) -> Iterator[MissingData]:
+    def _find_missing_data(self, readings: Readings) -> Iterator[MissingData]:
         if self.of_leader:
             if readings.leader_unready:
                 yield MissingData(reason="the control group leader has not reported all metrics yet")
@@ -104,7 +104,7 @@ class Signal:
 
     def __str__(self) -> str:
         query = self.query
-        matchers = ", ".join(f'{one.label}{one.match}"{one.value}"' for one in query.where)
+        matchers = ", ".join(f'{matcher.label}{matcher.match}"{matcher.value}"' for matcher in query.where)
         text = f"{query.metric}{{{matchers}}}" if matchers else query.metric
         if query.read is Read.VALUE:
             return text
@@ -112,13 +112,13 @@ class Signal:
         return f"the {read} of {text} over {Unit.SECONDS.show(query.window_seconds)}"
 
 
-def _seconds(seconds: float) -> str:
+def _format_seconds(seconds: float) -> str:
     if seconds >= DAYS_FROM:
         return f"{seconds / DAY_SECONDS:.0f} days"
     return format_duration(seconds).replace(".0 s", " s") if seconds else "0 s"
 
 
-def _labels(series: Series) -> Labels:
+def _to_alert_labels(series: Series) -> Labels:
     return tuple(sorted((NODE if name == MEMBER else name, value) for name, value in series.labels.items()))
 
 

@@ -44,7 +44,7 @@ class EngineState:
     posted: Mapping[str, Posted] = field(default_factory=dict)
 
     def steady_ms(self, unix_ms: int) -> int:
-        """Returns the steady time, for a node that has only its wall clock to go by."""
+        """Estimates steady time (wall time without its jumps) from this node's wall clock."""
         return max(unix_ms + self.head.offset_ms, self.head.steady_ms)
 
 

@@ -17,7 +17,7 @@ APART_MAX = 5
 CAUSE_MS = 15 * 60 * 1000
 _SUBJECTS = {"device": "device", "job_id": "job", "group": "group", "bucket": "bucket", "node": "node"}
 """Maps labels to the kinds of event subjects, the most specific first."""
-_TROUBLES = ("node.down", "device.failed", "job.failed")
+_CAUSE_KINDS = ("node.down", "device.failed", "job.failed")
 """The kinds of events that cause alerts."""
 
 
@@ -30,8 +30,8 @@ def add_state_events(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, 
     """Records that each alert has entered its current state."""
     for state in (State.FIRING, State.ACKNOWLEDGED, State.RESOLVED):
         same = [alert for alert in alerts if alert.state is state]
-        for some in [same] if len(same) > APART_MAX else [[alert] for alert in same]:
-            draft.events.append(_event(some, rules, by))
+        for batch in [same] if len(same) > APART_MAX else [[alert] for alert in same]:
+            draft.events.append(_make_event(batch, rules, by))
 
 
 def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
@@ -47,7 +47,7 @@ def subjects_of(alert: Alert) -> Iterator[str]:
     return filter(is_subject, (f"{kind}/{labels[name]}" for name, kind in _SUBJECTS.items() if labels.get(name)))
 
 
-def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:
+def _make_event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:
     first, firing = alerts[0], alerts[0].state is State.FIRING
     if len(alerts) > 1:
         names = first_few(dict.fromkeys(alert.rule for alert in alerts), 3)
@@ -55,16 +55,18 @@ def _event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> event
     else:
         lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""
         text = f"Alert {first.name} is {first.state}{lasted}: {summary(first, rules)}"
-    own = [subjects.alert(alert.name) for alert in alerts]
-    others = dict.fromkeys(thing for alert in alerts for thing in subjects_of(alert))
+    alert_subjects = [subjects.alert(alert.name) for alert in alerts]
+    label_subjects = dict.fromkeys(subject for alert in alerts for subject in subjects_of(alert))
     if firing:
-        causes = tuple(events.Cause(about=thing, kinds=_TROUBLES, within_ms=CAUSE_MS) for thing in subjects_of(first))
+        causes = tuple(
+            events.Cause(about=subject, kinds=_CAUSE_KINDS, within_ms=CAUSE_MS) for subject in subjects_of(first)
+        )
     else:
-        causes = (events.Cause(about=own[0], kinds=("alert.firing",)),)
+        causes = (events.Cause(about=alert_subjects[0], kinds=("alert.firing",)),)
     return events.RecordEvent(
         kind=f"alert.{first.state}",
         text=text,
-        about=(*own, *others)[:SUBJECTS_MAX],
+        about=(*alert_subjects, *label_subjects)[:SUBJECTS_MAX],
         severity=events.Severity(firing and first.severity > Severity.INFO),
         causes=causes,
         by=by,

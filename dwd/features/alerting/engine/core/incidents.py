@@ -1,4 +1,4 @@
-"""Groups alerts into incidents, and decides what each channel is told of them.
+"""Groups alerts into incidents, and decides which notifications each channel receives.
 
 Invariants:
 * a channel that is sent the trigger of an incident is sent its resolution, whatever is muted or changed meanwhile;
@@ -24,13 +24,13 @@ from dwd.features.alerting.engine.core.silences import Muter
 from dwd.features.alerting.engine.core.values import Alert, Group, Incident, Policy, Silence, State
 
 PER_RULE_MAX = 5
-"""Beyond so many open groups of one rule, its further alerts share one whatever their labels are."""
+"""Once a rule has this many open groups, its further alerts share one group, whatever their labels."""
 UPDATE_MS_MIN = 30 * 1000
 UPDATE_MS_MAX = 5 * 60 * 1000
-"""Later alerts of a group are told after a wait that doubles with each update or incident, between these bounds."""
+"""A group's later alerts are sent after a wait that doubles with each update or incident, within these bounds."""
 STORM_INCIDENTS = 5
 STORM_PAGE_MS = 60 * 60 * 1000
-"""A group with STORM_INCIDENTS open incidents pages only so often. Alerts in between are told as updates."""
+"""A group with STORM_INCIDENTS open incidents pages at most this often. Alerts in between are sent as updates."""
 INCIDENT_BYTES = 800
 PIECE = 100
 
@@ -40,10 +40,10 @@ class AlertContext:
     """The inputs to the engine's decisions, other than its own state."""
 
     cluster: str
-    """Its name."""
+    """The cluster's name."""
     cluster_id: str
     rules: Mapping[str, Rule]
-    """As they were shipped."""
+    """The built-in rules, without overrides."""
     channels: Sequence[Channel]
     maintenance: Sequence[Silence] = ()
 
@@ -53,66 +53,68 @@ def dispatch(draft: Draft, config: AlertContext) -> Work[None]:
     silences = (*draft.silences.values(), *config.maintenance)
     muting = Muter(draft.alerts.values(), silences, config.rules, draft.unix_ms)
     fired = {alert.number: alert for alert in draft.alerts.values() if alert.number and alert.rule in config.rules}
-    audible: set[int] = set()
+    unmuted: set[int] = set()
     for count, alert in enumerate(fired.values(), start=1):
         if alert.state is State.FIRING and not muting.reason(alert):
-            audible.add(alert.number)
+            unmuted.add(alert.number)
         if not count % PIECE:
             yield
     for incident in list(draft.incidents.values()):
-        _follow_members(draft, config, incident, [fired[number] for number in incident.alerts if number in fired])
+        _sync_with_members(draft, config, incident, [fired[number] for number in incident.alerts if number in fired])
         yield
     grouped = {number for incident in draft.incidents.values() for number in incident.alerts}
-    yield from _group(draft, config, [fired[number] for number in sorted(audible - grouped)])
-    for incident in sorted(draft.incidents.values(), key=lambda one: -one.group.severity):
-        members = [fired[number] for number in incident.alerts if number in audible]
+    yield from _assign_to_incidents(draft, config, [fired[number] for number in sorted(unmuted - grouped)])
+    for incident in sorted(draft.incidents.values(), key=lambda incident: -incident.group.severity):
+        members = [fired[number] for number in incident.alerts if number in unmuted]
         if members and not draft.is_full(urgent=not incident.told):
-            _tell(draft, config, incident, members)
+            _notify_channels(draft, config, incident, members)
             yield
 
 
 def policy_of(incident: Incident, known: Mapping[str, Policy], member: Alert) -> Policy:
     """Returns the policy that the incident began under, unless that was removed."""
     ordered = policies.in_order(known)
-    return next((one for one in ordered if one.name == incident.group.policy), policies.policy_for(member, ordered))
+    return next(
+        (policy for policy in ordered if policy.name == incident.group.policy), policies.policy_for(member, ordered)
+    )
 
 
-def _follow_members(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
-    """Ends an incident without members, and acknowledges one whose members all are."""
+def _sync_with_members(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
+    """Resolves an incident that has no alerts left, and acknowledges one whose alerts are all acknowledged."""
     if draft.is_full():
         return
-    told = [channel.name for channel in config.channels if channel.name in incident.told]
+    notified = [channel.name for channel in config.channels if channel.name in incident.told]
     if not members:
         del draft.incidents[incident.number]
-        outbox.enqueue(draft, _resolution(draft, config, incident), told)
+        outbox.enqueue(draft, _build_resolution(draft, config, incident), notified)
         return
-    after = replace(incident, alerts=tuple(alert.number for alert in members))
+    updated = replace(incident, alerts=tuple(alert.number for alert in members))
     if not incident.acknowledged and all(alert.state is State.ACKNOWLEDGED for alert in members):
-        after = replace(after, acknowledged=True)
+        updated = replace(updated, acknowledged=True)
         by = max(members, key=lambda alert: alert.acknowledged_unix_ms).acknowledged_by
-        outbox.enqueue(draft, _message(draft, config, incident, members, Action.ACKNOWLEDGE, by), told)
-    if after != incident:
-        _keep(draft, after)
+        outbox.enqueue(draft, _build_message(draft, config, incident, members, Action.ACKNOWLEDGE, by), notified)
+    if updated != incident:
+        _store_incident(draft, updated)
 
 
-def _group(draft: Draft, config: AlertContext, newcomers: Sequence[Alert]) -> Work[None]:
-    """An alert that no channel would ever take stays outside, and is looked at again when there is one."""
+def _assign_to_incidents(draft: Draft, config: AlertContext, newcomers: Sequence[Alert]) -> Work[None]:
+    """Adds new alerts to incidents. An alert that is routed to no channel stays ungrouped until there is one."""
     ordered = policies.in_order(draft.policies)
     unacknowledged: dict[Group, list[Incident]] = {}
-    for one in draft.incidents.values():
-        if not one.acknowledged:
-            unacknowledged.setdefault(one.group, []).append(one)
+    for existing in draft.incidents.values():
+        if not existing.acknowledged:
+            unacknowledged.setdefault(existing.group, []).append(existing)
     per_rule = Counter(group.rule for group in unacknowledged)
     joining: dict[Group, list[int]] = {}
     for count, alert in enumerate(newcomers if config.channels else (), start=1):
         policy = policies.policy_for(alert, ordered)
-        apart = {*config.rules[alert.rule].group_by, *policy.group_by}
+        group_labels = {*config.rules[alert.rule].group_by, *policy.group_by}
         group = Group(
             rule=alert.rule,
             severity=alert.severity,
             policy=policy.name,
             channels=policies.route(policy, alert, config.channels),
-            labels=tuple(pair for pair in alert.labels if pair[0] in apart),
+            labels=tuple(pair for pair in alert.labels if pair[0] in group_labels),
         )
         if group.channels and group not in unacknowledged and group not in joining:
             group = group if per_rule[alert.rule] < PER_RULE_MAX else replace(group, labels=())
@@ -124,13 +126,13 @@ def _group(draft: Draft, config: AlertContext, newcomers: Sequence[Alert]) -> Wo
     for group, numbers in joining.items():
         if draft.is_full(urgent=True):
             break
-        if incident := _incident_for(draft, config, group, unacknowledged.get(group, ())):
-            _keep(draft, replace(incident, alerts=(*incident.alerts, *numbers), grown=bool(incident.told)))
+        if incident := _choose_incident(draft, config, group, unacknowledged.get(group, ())):
+            _store_incident(draft, replace(incident, alerts=(*incident.alerts, *numbers), grown=bool(incident.told)))
 
 
-def _incident_for(draft: Draft, config: AlertContext, group: Group, earlier: Sequence[Incident]) -> Incident | None:
+def _choose_incident(draft: Draft, config: AlertContext, group: Group, earlier: Sequence[Incident]) -> Incident | None:
     """Returns the incident that takes the new alerts of a group, or None while it is too soon to page again."""
-    if latest := max(earlier, key=lambda one: one.number, default=None):
+    if latest := max(earlier, key=lambda incident: incident.number, default=None):
         if not any(channel.kind.keeps_incidents and channel.name in latest.told for channel in config.channels):
             return latest
         age_ms = draft.steady_ms - latest.opened_steady_ms
@@ -138,48 +140,51 @@ def _incident_for(draft: Draft, config: AlertContext, group: Group, earlier: Seq
             return latest
         if age_ms < _update_wait_ms(len(earlier) - 1):
             return None
-    return _opened(draft, config, group)
+    return _open_incident(draft, config, group)
 
 
 def _update_wait_ms(updates: int) -> int:
     return min(UPDATE_MS_MIN << min(updates, 8), UPDATE_MS_MAX)
 
 
-def _opened(draft: Draft, config: AlertContext, group: Group) -> Incident:
+def _open_incident(draft: Draft, config: AlertContext, group: Group) -> Incident:
     number = draft.next_number("incident")
     key = outbox.dedup_key(config.cluster_id, group.rule, number)
     return Incident(number=number, dedup_key=key, group=group, alerts=(), opened_steady_ms=draft.steady_ms)
 
 
-def _tell(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
+def _notify_channels(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
     """Sends a trigger to the channels whose step has come, and again to all as an update or a reminder."""
     policy = policy_of(incident, draft.policies, members[0])
     due = policies.route(policy, members[0], config.channels, draft.steady_ms - incident.opened_steady_ms)
     new = [name for name in due if name not in incident.told]
-    told = [channel for channel in config.channels if channel.name in incident.told]
-    quiet_ms, after = draft.steady_ms - incident.told_steady_ms, incident
-    again: list[str] = []
+    notified = [channel for channel in config.channels if channel.name in incident.told]
+    quiet_ms, updated = draft.steady_ms - incident.told_steady_ms, incident
+    repeats: list[str] = []
     if incident.grown and quiet_ms >= _update_wait_ms(incident.updates):
-        again, after = [channel.name for channel in told], replace(after, grown=False, updates=incident.updates + 1)
+        repeats, updated = (
+            [channel.name for channel in notified],
+            replace(updated, grown=False, updates=incident.updates + 1),
+        )
     elif quiet_ms >= policies.repeat_seconds(policy) * 1000:
-        again = [channel.name for channel in told if policy.remind_seconds or channel.kind.keeps_incidents]
-    if not new and not again:
+        repeats = [channel.name for channel in notified if policy.remind_seconds or channel.kind.keeps_incidents]
+    if not new and not repeats:
         return
-    message = _message(draft, config, incident, members, Action.TRIGGER)
-    outbox.enqueue(draft, message, (*new, *again))
-    told_ms = draft.steady_ms if again or not incident.told else incident.told_steady_ms
-    after = replace(after, title=message.title, labels=tuple(message.labels.items()))
-    _keep(draft, replace(after, told=(*incident.told, *new), told_steady_ms=told_ms))
+    message = _build_message(draft, config, incident, members, Action.TRIGGER)
+    outbox.enqueue(draft, message, (*new, *repeats))
+    notified_ms = draft.steady_ms if repeats or not incident.told else incident.told_steady_ms
+    updated = replace(updated, title=message.title, labels=tuple(message.labels.items()))
+    _store_incident(draft, replace(updated, told=(*incident.told, *new), told_steady_ms=notified_ms))
 
 
-def _message(
+def _build_message(
     draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert], action: Action, by: str = ""
 ) -> Notification:
     rule, key = config.rules[incident.group.rule], incident.dedup_key
     return outbox.about(members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by)
 
 
-def _resolution(draft: Draft, config: AlertContext, incident: Incident) -> Notification:
+def _build_resolution(draft: Draft, config: AlertContext, incident: Incident) -> Notification:
     return Notification(
         action=Action.RESOLVE,
         dedup_key=incident.dedup_key,
@@ -193,6 +198,6 @@ def _resolution(draft: Draft, config: AlertContext, incident: Incident) -> Notif
     )
 
 
-def _keep(draft: Draft, incident: Incident) -> None:
+def _store_incident(draft: Draft, incident: Incident) -> None:
     draft.incidents[incident.number] = incident
     draft.spent_bytes += INCIDENT_BYTES + 8 * len(incident.alerts)

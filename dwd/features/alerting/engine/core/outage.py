@@ -1,6 +1,6 @@
-"""The alert that control has no quorum. Nobody leads then and nothing can be written, so nodes send it themselves.
+"""Builds the alert for a lost control group quorum. Nothing can be written then, so nodes send it directly.
 
-All nodes use one dedup key for it. Once control is back, each node that sent it queues the resolution in the outbox.
+All nodes use the same dedup key. Once the quorum is back, each node that sent it queues the resolution.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ QUORUM_RULE = "ControlQuorumLost"
 
 @frozen
 class Outage:
-    """What one node knows of a time without quorum. It is kept on its disk, because a restart often comes between."""
+    """One node's record of a quorum loss. It is stored on disk, because nodes often restart during an outage."""
 
     alert: Alert
     told: tuple[str, ...] = ()
-    """The channels that may have the trigger."""
+    """The channels that may have received the trigger."""
 
 
 def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:
-    """`write_error` is empty unless the node leads control and cannot write to it."""
+    """Returns a new outage. `write_error` is empty unless the node leads the control group and cannot write to it."""
     explanation = (
         f"{node} cannot reach a control group leader: most voters are down or have full disks, or {node} is "
         "partitioned from them."
@@ -52,15 +52,17 @@ def begun(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_m
 
 def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
     key, alert = outbox.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
-    made = outbox.about((alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms)
-    return replace(made, delivery_id=f"{key}-{alert.fired_unix_ms}")
+    notification = outbox.about(
+        (alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms
+    )
+    return replace(notification, delivery_id=f"{key}-{alert.fired_unix_ms}")
 
 
 def end(draft: Draft, config: AlertContext, outage: Outage) -> None:
     """Queues the resolution, and puts the alert into the history unless another node did so."""
-    told = [channel.name for channel in config.channels if channel.name in outage.told]
+    notified = [channel.name for channel in config.channels if channel.name in outage.told]
     resolution = message(outage, config, Action.RESOLVE, draft.unix_ms)
-    outbox.enqueue(draft, resolution, told)
+    outbox.enqueue(draft, resolution, notified)
     if outage.alert.since_unix_ms <= draft.head.outage_ended_unix_ms:
         return
     draft.head = replace(draft.head, outage_ended_unix_ms=draft.unix_ms)

@@ -3,7 +3,7 @@
 Invariants:
 * the deliveries of one channel and dedup key are made in order: only the first that is not dead may be tried,
   or the last one where all are dead;
-* nothing that was overtaken is sent later. A resolution that arrived ends all deliveries before it.
+* nothing that was superseded is sent later. A resolution that arrived ends all deliveries before it.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from dwd.features.alerting.engine.core.values import Alert, Delivery, Posted, nu
 
 FAILED_RULE = "AlertDeliveryFailed"
 ATTEMPTS_MAX = 12
-"""With the waits between them that is 9 to 19 minutes."""
+"""With back-off, these attempts take 9 to 19 minutes."""
 BACKOFF_SECONDS_MIN = 1.0
 BACKOFF_SECONDS_MAX = 300.0
 DEAD_RETRY_MS = 15 * 60 * 1000
-"""A dead letter that was never refused is still tried so often, for the network may only be down."""
+"""A dead letter that was never refused is still retried at this interval, in case the network was down."""
 PER_CHANNEL_MAX = 500
 TEXT_CHARACTERS_MAX = 200
 POSTED_KEPT_MS = 40 * DAY_MS
@@ -47,18 +47,18 @@ REPORT_BYTES_MAX = 220 * KIB
 """A record holds 512 KiB, and writes each byte of an attachment as two."""
 MESSAGE_BYTES = 600
 DELIVERY_BYTES = 600
-"""What the two records take beside the texts that are counted."""
+"""The fixed overhead of a message record and a delivery record, without their texts."""
 LINES_MAX = 20
 
 
 def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> None:
-    """Adds a delivery for each channel. A trigger takes the place of one that still waits, and of its back-off."""
+    """Adds a delivery for each channel. A trigger replaces a waiting trigger, and inherits its back-off."""
     number = 0
     for channel in channels:
         number = number or draft.next_number("message")
-        own = [one for one in draft.deliveries.values() if one.channel == channel]
-        last = next((one for one in reversed(own) if one.dedup_key == message.dedup_key), None)
-        made = Delivery(
+        channel_queue = [queued for queued in draft.deliveries.values() if queued.channel == channel]
+        last = next((queued for queued in reversed(channel_queue) if queued.dedup_key == message.dedup_key), None)
+        delivery = Delivery(
             number=draft.next_number("delivery"),
             channel=channel,
             message=number,
@@ -70,10 +70,10 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
         )
         if last is not None and not last.dead and last.action is message.action is Action.TRIGGER:
             del draft.deliveries[last.number]
-            made = replace(made, attempts=last.attempts, due_steady_ms=last.due_steady_ms, error=last.error)
-        elif len(own) >= PER_CHANNEL_MAX:
-            _make_room(draft, own)
-        draft.deliveries[made.number] = made
+            delivery = replace(delivery, attempts=last.attempts, due_steady_ms=last.due_steady_ms, error=last.error)
+        elif len(channel_queue) >= PER_CHANNEL_MAX:
+            _make_room(draft, channel_queue)
+        draft.deliveries[delivery.number] = delivery
         draft.spent_bytes += DELIVERY_BYTES
     if number:
         draft.messages[number] = message
@@ -83,12 +83,12 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
 
 def post(draft: Draft, key: str, report: Notification, channels: Sequence[str]) -> int:
     """Enqueues a report once for each key, and returns for how many channels. Raises InvalidArgument."""
-    if len(report.text.encode()) + sum(len(one.content) for one in report.attachments) > REPORT_BYTES_MAX:
+    if len(report.text.encode()) + sum(len(file.content) for file in report.attachments) > REPORT_BYTES_MAX:
         message = f"a report must be at most {REPORT_BYTES_MAX // KIB} KiB"
         raise InvalidArgument("alert.report_size", message, hint="omit an attachment")
     if key in draft.posted or not channels:
         return 0
-    for old in [one for one in draft.posted.values() if draft.steady_ms - one.steady_ms > POSTED_KEPT_MS]:
+    for old in [entry for entry in draft.posted.values() if draft.steady_ms - entry.steady_ms > POSTED_KEPT_MS]:
         del draft.posted[old.key]
     draft.posted[key] = Posted(key=key, steady_ms=draft.steady_ms)
     enqueue(draft, report, channels)
@@ -101,8 +101,8 @@ def next_of_each_channel(stored: EngineState, steady_ms: int) -> dict[str, tuple
     for delivery in stored.deliveries.values():
         if delivery.stream not in firsts or firsts[delivery.stream].dead:
             firsts[delivery.stream] = delivery
-    unrefused = (one for one in firsts.values() if not one.dead or one.due_steady_ms)
-    waits = [(one, max(0, due_steady_ms(stored, one) - steady_ms)) for one in unrefused]
+    unrefused = (delivery for delivery in firsts.values() if not delivery.dead or delivery.due_steady_ms)
+    waits = [(delivery, max(0, due_steady_ms(stored, delivery) - steady_ms)) for delivery in unrefused]
     waits.sort(key=lambda pair: (pair[1], *_rank(pair[0])), reverse=True)
     return {delivery.channel: (delivery, wait_ms) for delivery, wait_ms in waits}
 
@@ -112,7 +112,7 @@ def due_steady_ms(stored: EngineState, delivery: Delivery) -> int:
 
 
 def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcome, rng: Rng) -> None:
-    """Notes what came of one attempt."""
+    """Records the outcome of one delivery attempt."""
     if isinstance(outcome, Retry) and outcome.after_seconds:
         until = draft.steady_ms + int(outcome.after_seconds * 1000)
         draft.head = replace(draft.head, holds={**draft.head.holds, tried.channel: until})
@@ -124,10 +124,10 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
     attempts = delivery.attempts + 1
     match outcome:
         case Delivered():
-            for one in list(draft.deliveries.values()):
-                overtaken = delivery.action is not Action.ACKNOWLEDGE and one.number < delivery.number
-                if one is delivery or (one.stream == delivery.stream and overtaken):
-                    del draft.deliveries[one.number]
+            for queued in list(draft.deliveries.values()):
+                superseded = delivery.action is not Action.ACKNOWLEDGE and queued.number < delivery.number
+                if queued is delivery or (queued.stream == delivery.stream and superseded):
+                    del draft.deliveries[queued.number]
         case Retry() if attempts < ATTEMPTS_MAX:
             due = draft.steady_ms + int(backoff_seconds(attempts, rng) * 1000)
             error = outcome.reason[:TEXT_CHARACTERS_MAX]
@@ -145,49 +145,51 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
 
 
 def backoff_seconds(attempts: int, rng: Rng) -> float:
-    """Returns the wait after so many failures. It doubles, and chance takes up to half of it away."""
+    """Returns the exponential back-off after `attempts` failures. Jitter shortens it by up to half."""
     return backoff.jittered(backoff.exponential(attempts - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX), rng)
 
 
 def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
-    """Makes deliveries due now, with all their attempts. Raises NotFound, InvalidArgument."""
-    chosen = _with_their_streams(draft, _named(draft, names, channel))
-    for one in chosen:
-        draft.deliveries[one.number] = replace(one, attempts=0, due_steady_ms=0, dead=False)
-    if dead := sum(one.dead for one in chosen):
+    """Makes deliveries due now, and resets their attempt counts. Raises NotFound, InvalidArgument."""
+    chosen = _expand_to_streams(draft, _find_deliveries(draft, names, channel))
+    for delivery in chosen:
+        draft.deliveries[delivery.number] = replace(delivery, attempts=0, due_steady_ms=0, dead=False)
+    if dead := sum(delivery.dead for delivery in chosen):
         events.add_event(draft, "outbox", f"Retrying {counted(dead, 'dead letter')} from the outbox", by=by)
     return chosen
 
 
 def drop(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
     """Forgets dead letters. Raises NotFound, InvalidArgument, Conflict."""
-    named = _named(draft, names, channel)
-    for one in (one for one in named if names and not one.dead):
-        raise Conflict("delivery.waits", f"{one.name} is still being retried", hint="only dead letters can be dropped")
-    chosen = [one for one in _with_their_streams(draft, named) if one.dead]
-    for one in chosen:
-        del draft.deliveries[one.number]
+    named = _find_deliveries(draft, names, channel)
+    for delivery in (delivery for delivery in named if names and not delivery.dead):
+        raise Conflict(
+            "delivery.waits", f"{delivery.name} is still being retried", hint="only dead letters can be dropped"
+        )
+    chosen = [delivery for delivery in _expand_to_streams(draft, named) if delivery.dead]
+    for delivery in chosen:
+        del draft.deliveries[delivery.number]
     if chosen:
         events.add_event(draft, "outbox", f"Dropped {counted(len(chosen), 'dead letter')} from the outbox", by=by)
     return chosen
 
 
 def tidy(draft: Draft, channels: Collection[str]) -> None:
-    """Forgets the deliveries of channels that were removed, and the holds that are over."""
-    for one in [one for one in draft.deliveries.values() if one.channel not in channels]:
-        del draft.deliveries[one.number]
+    """Removes the deliveries of deleted channels, and expired Retry-After pauses."""
+    for delivery in [delivery for delivery in draft.deliveries.values() if delivery.channel not in channels]:
+        del draft.deliveries[delivery.number]
     holds = {name: until for name, until in draft.head.holds.items() if name in channels and until > draft.steady_ms}
     if holds != draft.head.holds:
         draft.head = replace(draft.head, holds=holds)
 
 
 def dead_letters(deliveries: Iterable[Delivery]) -> Counter[str]:
-    return Counter(one.channel for one in deliveries if one.dead)
+    return Counter(delivery.channel for delivery in deliveries if delivery.dead)
 
 
 def failed_channels(deliveries: Collection[Delivery], *, above: float) -> ConditionResult:
-    """Judges FAILED_RULE. It needs no metric, so it works whatever else does not."""
-    errors = {one.channel: one.error for one in deliveries if one.dead}
+    """Evaluates FAILED_RULE from the outbox alone, so it works even if metrics do not."""
+    errors = {delivery.channel: delivery.error for delivery in deliveries if delivery.dead}
     return ConditionResult(
         instances=tuple(
             Instance(
@@ -206,35 +208,35 @@ def _rank(delivery: Delivery) -> tuple[int, ...]:
 
 
 def _resolve_late_trigger(draft: Draft, tried: Delivery, message: Notification) -> None:
-    """A deposed leader may deliver a trigger after its successor delivered the resolution. So that is sent again."""
+    """Queues the resolution again if a former leader may have delivered the trigger after it."""
     is_open = any(incident.dedup_key == tried.dedup_key for incident in draft.incidents.values())
-    waiting = any(one.stream == tried.stream and not one.dead for one in draft.deliveries.values())
+    waiting = any(queued.stream == tried.stream and not queued.dead for queued in draft.deliveries.values())
     if tried.action is Action.TRIGGER and not is_open and not waiting:
         enqueue(draft, replace(message, action=Action.RESOLVE, at_unix_ms=draft.unix_ms), (tried.channel,))
 
 
-def _make_room(draft: Draft, own: Sequence[Delivery]) -> None:
-    oldest = next((one for one in own if one.dead), own[0])
-    for one in own:
-        if one.stream == oldest.stream and one.dead == oldest.dead:
-            del draft.deliveries[one.number]
+def _make_room(draft: Draft, channel_queue: Sequence[Delivery]) -> None:
+    oldest = next((delivery for delivery in channel_queue if delivery.dead), channel_queue[0])
+    for delivery in channel_queue:
+        if delivery.stream == oldest.stream and delivery.dead == oldest.dead:
+            del draft.deliveries[delivery.number]
     text = f"The outbox of {oldest.channel} is full; dropped: {oldest.title}"
     events.add_event(draft, "outbox", text, warning=True)
 
 
-def _named(draft: Draft, names: Sequence[str], channel: str) -> list[Delivery]:
-    found = [] if names else list(draft.deliveries.values())
+def _find_deliveries(draft: Draft, names: Sequence[str], channel: str) -> list[Delivery]:
+    deliveries = [] if names else list(draft.deliveries.values())
     for name in names:
-        if (one := draft.deliveries.get(number_of(name, "d", "a delivery ID"))) is None:
+        if (delivery := draft.deliveries.get(number_of(name, "d", "a delivery ID"))) is None:
             raise NotFound("delivery.not_found", f"{name} is not in the outbox", hint="see `dwctl alert outbox list`")
-        found.append(one)
-    return [one for one in found if channel in {"", one.channel}]
+        deliveries.append(delivery)
+    return [delivery for delivery in deliveries if channel in {"", delivery.channel}]
 
 
-def _with_their_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Delivery]:
-    """A trigger that is sent without its resolution would open an incident for ever."""
-    streams = {one.stream for one in chosen}
-    return [one for one in draft.deliveries.values() if one.stream in streams]
+def _expand_to_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Delivery]:
+    """Returns all deliveries in the chosen ones' streams. A trigger without its resolution would stay open forever."""
+    streams = {delivery.stream for delivery in chosen}
+    return [delivery for delivery in draft.deliveries.values() if delivery.stream in streams]
 
 
 def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
@@ -245,7 +247,7 @@ def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
 def about(
     alerts: Sequence[Alert], rule: Rule, action: Action, *, key: str, cluster: str, unix_ms: int, by: str = ""
 ) -> Notification:
-    """The title and the command are those of the first alert. The dispatcher fills in the id of each delivery."""
+    """Builds a notification with the first alert's title and command. The dispatcher fills in the delivery ID."""
     first, more = alerts[0], len(alerts) - 1
     labels = first.all_labels()
     for name, value in first.labels:

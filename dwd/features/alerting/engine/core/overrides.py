@@ -54,7 +54,7 @@ def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None
         message = f"{rule.name} {'has no threshold' if rule.threshold is None else 'requires a finite threshold'}"
         raise InvalidArgument("alert.tuning", message, hint=f"see `dwctl alert rules show {rule.name}`")
     before = draft.tunings.get(rule.name)
-    given = {one.name: value for one in fields(change) if (value := getattr(change, one.name)) is not None}
+    given = {field.name: value for field in fields(change) if (value := getattr(change, field.name)) is not None}
     after = change if reset or before is None else replace(before, **given)
     after = replace(after, disabled=after.disabled or None)
     result = tuned(rule, after)

@@ -26,9 +26,9 @@ _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 
 
 def in_order(policies: Mapping[str, Policy]) -> list[Policy]:
-    """Returns them as they are tried. The last one fits every alert."""
-    own = [policies[name] for name in sorted(policies) if name != BUILT_IN.name]
-    return [*own, policies.get(BUILT_IN.name, BUILT_IN)]
+    """Returns the policies in matching order. The last one matches every alert."""
+    custom = [policies[name] for name in sorted(policies) if name != BUILT_IN.name]
+    return [*custom, policies.get(BUILT_IN.name, BUILT_IN)]
 
 
 def policy_for(alert: Alert, ordered: Sequence[Policy]) -> Policy:
@@ -67,7 +67,7 @@ def next_step_ms(policy: Policy, waited_ms: int) -> int | None:
 
 
 def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str) -> None:
-    """Raises InvalidArgument, NotFound, Busy."""
+    """Validates and stores a policy. Raises InvalidArgument, NotFound or Busy."""
     _check(policy)
     known = {ALL, *channels}
     for name in (name for step in policy.steps for name in step.channels if name not in known):
@@ -81,7 +81,7 @@ def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str
 
 
 def remove_policy(draft: Draft, name: str, *, by: str) -> None:
-    """Raises NotFound."""
+    """Deletes a custom policy. Raises NotFound."""
     if draft.policies.pop(name, None) is None:
         message = f"no custom escalation policy {name[:64]!r} exists"
         raise NotFound("escalation.not_found", message, hint="see `dwctl alert escalation list`")

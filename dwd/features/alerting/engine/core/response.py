@@ -1,4 +1,4 @@
-"""How fast people answer alerts. Both means count from the moment of firing, in steady time."""
+"""Computes the mean times to acknowledge and resolve alerts. Both count from firing, and ignore clock jumps."""
 
 from __future__ import annotations
 

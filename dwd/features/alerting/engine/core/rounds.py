@@ -14,7 +14,7 @@ from dwd.features.alerting.engine.core.values import Alert
 
 
 def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult]) -> Work[bool]:
-    """Returns whether it did everything. If not, the next round is to get the same judgements at once."""
+    """Applies the results, and returns whether all fit in the draft. If not, repeat at once with the same results."""
     rules = in_force(config.rules, draft.tunings)
     outbox.tidy(draft, {channel.name for channel in config.channels})
     silences.forget_ended(draft)
@@ -25,7 +25,7 @@ def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult])
     for alert in draft.alerts.values():
         by_rule.setdefault(alert.rule, []).append(alert)
     # Rules that inhibit others go first, so that a round which is cut short sends nothing that they would mute.
-    for result in sorted(results, key=lambda one: (not one.rule.inhibits, -one.rule.severity)):
+    for result in sorted(results, key=lambda result: (not result.rule.inhibits, -result.rule.severity)):
         if result.rule.name in rules:
             yield from states.follow(draft, result, by_rule.get(result.rule.name, ()))
     for name in sorted(by_rule.keys() - rules.keys()):

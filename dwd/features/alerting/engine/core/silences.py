@@ -38,20 +38,23 @@ class Muter:
                 fired.setdefault(alert.rule, []).append(alert)
         self._inhibitors: dict[str, list[tuple[tuple[str, ...], dict[tuple[str, ...], Alert]]]] = {}
         """By the rule that is muted: the labels that must be equal, and the first alert with each of their values."""
-        for name, own in fired.items():
+        for name, rule_alerts in fired.items():
             inhibits = rules[name].inhibits
-            firsts = {equal: {_values(a, equal): a for a in reversed(own)} for equal in {one.equal for one in inhibits}}
-            for one in inhibits:
-                self._inhibitors.setdefault(one.rule, []).append((one.equal, firsts[one.equal]))
+            firsts = {
+                equal: {_get_label_values(a, equal): a for a in reversed(rule_alerts)}
+                for equal in {inhibition.equal for inhibition in inhibits}
+            }
+            for inhibition in inhibits:
+                self._inhibitors.setdefault(inhibition.rule, []).append((inhibition.equal, firsts[inhibition.equal]))
 
     def reason(self, alert: Alert) -> str:
-        """Returns the reason in a few words, or nothing where the alert is not muted."""
+        """Returns a short description of what mutes the alert, or an empty string."""
         labels = alert.all_labels() if self._silences else {}
         for silence in self._silences:
             if all_match(silence.matchers, labels):
                 return f"silence {silence.name}" if silence.number else f"maintenance of {labels['node']}"
         for equal, by_values in self._inhibitors.get(alert.rule, ()):
-            inhibitor = by_values.get(_values(alert, equal))
+            inhibitor = by_values.get(_get_label_values(alert, equal))
             if inhibitor is not None and inhibitor.key != alert.key:
                 return f"alert {inhibitor.name}"
         return ""
@@ -74,7 +77,7 @@ def maintenance_silences(topology: Topology) -> tuple[Silence, ...]:
 
 
 def add_silence(draft: Draft, wanted: Silence) -> Silence:
-    """Returns the silence with its number. Raises InvalidArgument, Busy."""
+    """Validates, numbers and stores a silence, and returns it. Raises InvalidArgument or Busy."""
     checked_comment(wanted.comment)
     if not wanted.maintenance and all_match(wanted.matchers, {}):
         hint = "specify a label, such as rule=NodeDown or node=n3; only --maintenance can mute all alerts"
@@ -93,13 +96,13 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
         )
     # A window that began in the past would excuse failures after the fact.
     starts = max(wanted.starts_unix_ms, draft.unix_ms)
-    made = replace(wanted, number=draft.next_number("silence"), starts_unix_ms=starts)
-    draft.silences[made.number] = made
-    what = " ".join(map(str, made.matchers)) or "all alerts"
-    span = f"from {format_time(starts)} until {format_time(made.ends_unix_ms)}"
-    text = f"Silence {made.name} mutes {what} {span}{made.comment and ': '}{made.comment}"
-    events.add_event(draft, "silence.added", text, by=made.author)
-    return made
+    silence = replace(wanted, number=draft.next_number("silence"), starts_unix_ms=starts)
+    draft.silences[silence.number] = silence
+    scope = " ".join(map(str, silence.matchers)) or "all alerts"
+    span = f"from {format_time(starts)} until {format_time(silence.ends_unix_ms)}"
+    text = f"Silence {silence.name} mutes {scope} {span}{silence.comment and ': '}{silence.comment}"
+    events.add_event(draft, "silence.added", text, by=silence.author)
+    return silence
 
 
 def end_silence(draft: Draft, name: str, *, by: str) -> Silence:
@@ -122,6 +125,6 @@ def forget_ended(draft: Draft) -> None:
             del draft.silences[silence.number]
 
 
-def _values(alert: Alert, names: Sequence[str]) -> tuple[str, ...]:
+def _get_label_values(alert: Alert, names: Sequence[str]) -> tuple[str, ...]:
     labels = dict(alert.labels)
     return tuple(labels.get(name, "") for name in names)

@@ -33,19 +33,19 @@ class State(StrEnum):
 
 @frozen
 class Head:
-    """Every change rewrites this record and names the revision that it expects. So changes happen one at a time."""
+    """The engine's root record. Every change rewrites it with compare-and-swap, which serializes the changes."""
 
     evaluator: str = ""
-    """The tenure of the leader that evaluates. No other one may hand in judgements."""
+    """The fencing token of the evaluating leader. No other leader may submit results."""
     offset_ms: int = 0
     steady_ms: int = 0
     """The time of the last change. Steady time never goes back behind it."""
     numbers: Mapping[str, int] = field(default_factory=dict)
-    """The last number that was given out, by the kind of thing."""
+    """The last number assigned to each kind of record."""
     holds: Mapping[str, int] = field(default_factory=dict)
-    """Until which steady time each channel has asked to be left alone."""
+    """The steady time until which each channel is paused by its Retry-After."""
     outage_ended_unix_ms: int = 0
-    """When the last loss of control's quorum that is in the history ended."""
+    """When the last control group quorum loss in the history ended."""
 
 
 @frozen
@@ -95,7 +95,7 @@ class Group:
     severity: Severity
     policy: str
     channels: tuple[str, ...]
-    """Those that the policy would ever tell."""
+    """The channels of all the policy's steps."""
     labels: Labels = ()
 
 
@@ -115,7 +115,7 @@ class Incident:
     told_steady_ms: int = 0
     updates: int = 0
     grown: bool = False
-    """Alerts have joined that nobody was told of yet."""
+    """Whether alerts have joined since the last update was sent."""
     acknowledged: bool = False
     resolved_by: str = ""
 
@@ -134,7 +134,7 @@ class Delivery:
     queued_unix_ms: int
     attempts: int = 0
     due_steady_ms: int = 0
-    """Of a dead letter, 0 means that it was refused and is not tried again."""
+    """For a dead letter, 0 means that it was refused and is not tried again."""
     error: str = ""
     dead: bool = False
 
@@ -144,7 +144,7 @@ class Delivery:
 
     @property
     def delivery_id(self) -> str:
-        """What receivers know it by. It differs between clusters, as the dedup key does."""
+        """The ID that receivers see. Like the dedup key, it differs between clusters."""
         return f"{self.dedup_key}-{self.name}"
 
     @property
@@ -155,7 +155,7 @@ class Delivery:
 
 @frozen
 class Silence:
-    """Mutes the alerts that fit all its matchers. That of a node's maintenance has no number, and is not kept here."""
+    """Mutes the alerts that match all its matchers. A node's maintenance silence has no number and is not stored."""
 
     number: int = 0
     matchers: tuple[Matcher, ...]
@@ -181,7 +181,7 @@ class Step:
 
 @frozen
 class Policy:
-    """Says who is told of which alerts, and when."""
+    """An escalation policy: which channels receive which alerts, and when."""
 
     name: str
     matchers: tuple[Matcher, ...] = ()
@@ -219,7 +219,7 @@ def number_of(text: str, letter: str, what: str) -> int:
 
 
 def checked_comment(comment: str) -> str:
-    """Raises InvalidArgument."""
+    """Returns the comment. Raises InvalidArgument unless it is one short, printable line."""
     if len(comment) > COMMENT_CHARACTERS_MAX or not comment.isprintable():
         message = f"a comment must be one line of at most {COMMENT_CHARACTERS_MAX} characters"
         raise InvalidArgument("alert.comment", message, hint="put the details in a ticket and refer to it")

@@ -35,22 +35,22 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     if details := message_text.details_without_files(notification):
         embed["description"] = fitted(details, DESCRIPTION_MAX, _ESCAPES)
     if command := message_text.command_of(notification):
-        embed["fields"] = [{"name": "Run", "value": _code(command)}]
+        embed["fields"] = [{"name": "Run", "value": _format_command(command)}]
     return Request(
-        url=_waiting(secrets.url),
+        url=_add_wait_parameter(secrets.url),
         body=encoded({"embeds": [embed], "allowed_mentions": {"parse": []}}),
         confirms=lambda answer: answer.member("id") is not None,
     )
 
 
-def _code(command: str) -> str:
-    """A backtick could end the block of code, so a command that has one is escaped instead."""
+def _format_command(command: str) -> str:
+    """Formats a command as a code block. One with a backtick is escaped instead, because it could end the block."""
     if "`" in command:
         return fitted(command, FIELD_MAX, _ESCAPES)
     return _FENCED.format(fitted(command, FIELD_MAX - len(_FENCED)))
 
 
-def _waiting(url: str) -> str:
-    """Without `wait`, Discord reports no error for a message that it did not keep."""
+def _add_wait_parameter(url: str) -> str:
+    """Adds `wait=true`, without which Discord reports no error for a message that it drops."""
     parts = urlsplit(url)
     return parts._replace(query=urlencode({**dict(parse_qsl(parts.query)), "wait": "true"})).geturl()

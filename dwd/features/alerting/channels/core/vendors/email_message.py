@@ -44,9 +44,9 @@ def build_email(mail: Mail, notification: Notification) -> bytes:
         f"-- \n{message_text.origin(notification)}\n",
     )
     message.set_content(fitted("\n\n".join(filter(None, parts)), BODY_MAX))
-    for one in notification.attachments:
-        main, _, sub = one.media_type.partition(";")[0].partition("/")
-        name = re.sub(r"[^A-Za-z0-9._-]", "_", one.name)
-        message.add_attachment(one.content, maintype=main, subtype=sub, filename=name)
+    for attachment in notification.attachments:
+        main, _, sub = attachment.media_type.partition(";")[0].partition("/")
+        name = re.sub(r"[^A-Za-z0-9._-]", "_", attachment.name)
+        message.add_attachment(attachment.content, maintype=main, subtype=sub, filename=name)
     # Folding would encode a Message-ID with a long domain, so headers get longer lines than the body.
     return message.as_bytes(policy=_POLICY.clone(max_line_length=400))

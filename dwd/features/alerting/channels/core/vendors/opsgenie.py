@@ -1,4 +1,4 @@
-"""OpsGenie. The dedup key is the alias of its alert, and a message becomes an alert of the lowest priority.
+"""Builds OpsGenie requests. The dedup key is the alert's alias, and a message becomes a lowest-priority alert.
 
 Hazard: OpsGenie answers 202 before it acts. It does not tell dwd of a team or a schedule that does not exist.
 Source: Atlassian, "Alert API" and "Heartbeat API" of OpsGenie.
@@ -39,16 +39,16 @@ _ALIAS = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,511}")
 def request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
     verb = {Action.ACKNOWLEDGE: "acknowledge", Action.RESOLVE: "close"}.get(notification.action)
     if verb is None:
-        return _request(channel, secrets, "/v2/alerts", _alert(channel, notification))
-    path = f"/v2/alerts/{_alias(notification.dedup_key)}/{verb}?identifierType=alias"
-    return _request(channel, secrets, path, {"source": "dwd", "user": fitted(notification.by or "dwd", USER_MAX)})
+        return _build_request(channel, secrets, "/v2/alerts", _build_alert(channel, notification))
+    path = f"/v2/alerts/{_make_alias(notification.dedup_key)}/{verb}?identifierType=alias"
+    return _build_request(channel, secrets, path, {"source": "dwd", "user": fitted(notification.by or "dwd", USER_MAX)})
 
 
 def heartbeat(channel: Channel, secrets: Secrets) -> Request:
-    return _request(channel, secrets, f"/v2/heartbeats/{quote(channel.genie.heartbeat, safe='')}/ping", {})
+    return _build_request(channel, secrets, f"/v2/heartbeats/{quote(channel.genie.heartbeat, safe='')}/ping", {})
 
 
-def _request(channel: Channel, secrets: Secrets, path: str, document: object) -> Request:
+def _build_request(channel: Channel, secrets: Secrets, path: str, document: object) -> Request:
     return Request(
         url=channel.endpoint + path,
         body=encoded(document),
@@ -57,7 +57,7 @@ def _request(channel: Channel, secrets: Secrets, path: str, document: object) ->
     )
 
 
-def _alert(channel: Channel, notification: Notification) -> dict[str, object]:
+def _build_alert(channel: Channel, notification: Notification) -> dict[str, object]:
     genie, severity = channel.genie, notification.severity.name.lower()
     labels = sorted(notification.labels.items())[:LABELS_MAX]
     tags = dict.fromkeys(fitted(tag, TAG_MAX, _HTML) for tag in (*genie.tags, "dwd", *map(":".join, labels)))
@@ -69,7 +69,7 @@ def _alert(channel: Channel, notification: Notification) -> dict[str, object]:
     responders = [{"type": "team", "name": name} for name in genie.teams]
     return {
         "message": fitted(one_line(notification.title), MESSAGE_MAX, _HTML),
-        "alias": _alias(notification.dedup_key),
+        "alias": _make_alias(notification.dedup_key),
         "description": fitted(description, DESCRIPTION_MAX, _HTML),
         "responders": responders + [{"type": "schedule", "name": name} for name in genie.schedules],
         "tags": list(tags)[:TAGS_MAX],
@@ -80,6 +80,6 @@ def _alert(channel: Channel, notification: Notification) -> dict[str, object]:
     }
 
 
-def _alias(key: str) -> str:
-    """An alias stands in the path of a URL, so a key with other characters is hashed."""
+def _make_alias(key: str) -> str:
+    """Returns the key, or its hash if it is not safe in a URL path."""
     return key if _ALIAS.fullmatch(key) else hashlib.sha256(key.encode(errors="replace")).hexdigest()

@@ -27,12 +27,12 @@ def request(channel: Channel, secrets: Secrets, notification: Notification) -> R
     event: dict[str, object] = {"routing_key": secrets.key}
     path = "/v2/change/enqueue"
     if notification.action is Action.MESSAGE:
-        event["payload"] = _payload(notification)
+        event["payload"] = _build_payload(notification)
     else:
         path = "/v2/enqueue"
-        event |= {"event_action": notification.action.value, "dedup_key": _dedup_key(notification.dedup_key)}
+        event |= {"event_action": notification.action.value, "dedup_key": _fit_dedup_key(notification.dedup_key)}
     if notification.action is Action.TRIGGER:
-        event |= {"client": "dwd", "payload": _payload(notification) | _classified(notification)}
+        event |= {"client": "dwd", "payload": _build_payload(notification) | _build_routing_fields(notification)}
     return Request(
         url=channel.endpoint + path,
         body=encoded(event),
@@ -40,7 +40,7 @@ def request(channel: Channel, secrets: Secrets, notification: Notification) -> R
     )
 
 
-def _payload(notification: Notification) -> dict[str, object]:
+def _build_payload(notification: Notification) -> dict[str, object]:
     labels = sorted(notification.labels.items())[:LABELS_MAX]
     details = {
         "command": fitted(notification.command, DETAILS_MAX),
@@ -55,7 +55,7 @@ def _payload(notification: Notification) -> dict[str, object]:
     }
 
 
-def _classified(notification: Notification) -> dict[str, object]:
+def _build_routing_fields(notification: Notification) -> dict[str, object]:
     """Returns the fields that PagerDuty's own rules route by."""
     fields = {
         "severity": notification.severity.name.lower(),
@@ -65,6 +65,6 @@ def _classified(notification: Notification) -> dict[str, object]:
     return {name: fitted(value, NAME_MAX) for name, value in fields.items() if value}
 
 
-def _dedup_key(key: str) -> str:
-    """A key that does not fit is hashed: cutting it could merge two incidents."""
+def _fit_dedup_key(key: str) -> str:
+    """Returns the key, or its hash if it does not fit. Truncating it could merge two incidents."""
     return key if fitted(key, NAME_MAX) == key else hashlib.sha256(key.encode(errors="replace")).hexdigest()

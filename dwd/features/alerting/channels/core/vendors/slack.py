@@ -19,12 +19,12 @@ _ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 def request(secrets: Secrets, notification: Notification) -> Request:
     headline = message_text.headline(notification)
-    blocks: list[object] = [{"type": "header", "text": _plain(headline, HEADER_MAX)}]
+    blocks: list[object] = [{"type": "header", "text": _format_plain(headline, HEADER_MAX)}]
     if details := message_text.details_without_files(notification):
-        blocks.append({"type": "section", "text": _plain(details, TEXT_MAX)})
+        blocks.append({"type": "section", "text": _format_plain(details, TEXT_MAX)})
     if command := message_text.command_of(notification):
-        blocks.append({"type": "section", "text": _code(command)})
-    blocks.append({"type": "context", "elements": [_plain(message_text.origin(notification), TEXT_MAX)]})
+        blocks.append({"type": "section", "text": _format_command(command)})
+    blocks.append({"type": "context", "elements": [_format_plain(message_text.origin(notification), TEXT_MAX)]})
     message = {
         "text": fitted(headline, TEXT_MAX, _ESCAPES),
         "mrkdwn": False,
@@ -35,13 +35,13 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     return Request(url=secrets.url, body=encoded(message), confirms=lambda answer: answer.body.strip() == b"ok")
 
 
-def _plain(text: str, bytes_max: int) -> dict[str, object]:
+def _format_plain(text: str, bytes_max: int) -> dict[str, object]:
     return {"type": "plain_text", "text": fitted(text, bytes_max, _ESCAPES), "emoji": False}
 
 
-def _code(command: str) -> dict[str, object]:
-    """Slack cannot escape a backtick, so a command that has one is shown as plain text."""
+def _format_command(command: str) -> dict[str, object]:
+    """Formats a command as code, or as plain text if it has a backtick, which Slack cannot escape."""
     if "`" in command:
-        return _plain(command, TEXT_MAX)
+        return _format_plain(command, TEXT_MAX)
     code = fitted(command, TEXT_MAX - 2 * len(_FENCE), _ESCAPES)
     return {"type": "mrkdwn", "text": f"{_FENCE}{code}{_FENCE}", "verbatim": True}

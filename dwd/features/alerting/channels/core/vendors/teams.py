@@ -1,4 +1,4 @@
-"""Microsoft Teams, through a workflow that posts Adaptive Cards. Text stands in text runs, which know no Markdown.
+"""Builds Adaptive Cards for a Microsoft Teams workflow. Text goes in text runs, which do not render Markdown.
 
 Source: Microsoft, "Create incoming webhooks with Workflows" and the schema of Adaptive Cards 1.4.
 """
@@ -20,30 +20,30 @@ _COLOURS = {Severity.CRITICAL: "Attention", Severity.WARNING: "Warning", Severit
 
 def request(secrets: Secrets, notification: Notification) -> Request:
     colour = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: "Good"}.get(notification.action)
-    body = [_line(message_text.headline(notification), size="Medium", weight="Bolder", color=colour or "Default")]
-    room = DETAILS_MAX
+    body = [_make_line(message_text.headline(notification), size="Medium", weight="Bolder", color=colour or "Default")]
+    bytes_left = DETAILS_MAX
     for text in filter(str.strip, message_text.details_without_files(notification).splitlines()):
-        room -= len(encoded(line := _line(text)))
-        body.append(line if room >= 0 else _line(message_text.ELLIPSIS))
-        if room < 0:
+        bytes_left -= len(encoded(line := _make_line(text)))
+        body.append(line if bytes_left >= 0 else _make_line(message_text.ELLIPSIS))
+        if bytes_left < 0:
             break
     if command := message_text.command_of(notification):
-        body.append(_line(command, fontType="Monospace"))
-    body.append(_line(message_text.origin(notification), size="Small", isSubtle=True))
+        body.append(_make_line(command, fontType="Monospace"))
+    body.append(_make_line(message_text.origin(notification), size="Small", isSubtle=True))
     card = {"type": "AdaptiveCard", "version": "1.4", "msteams": {"width": "Full"}, "body": body}
     attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": None, "content": card}
     return Request(
         url=secrets.url,
         body=encoded({"type": "message", "attachments": [attachment]}),
-        confirms=_confirms,
+        confirms=_is_confirmed,
     )
 
 
-def _confirms(answer: Answer) -> bool:
-    """A workflow answers 202, and never with a page. The connectors that came before workflows answer "1"."""
+def _is_confirmed(answer: Answer) -> bool:
+    """Returns whether Teams accepted the card. Workflows return 202 without HTML, and older connectors return "1"."""
     body = answer.body.strip()
     return body == b"1" or (answer.status == 202 and not body.startswith(b"<"))
 
 
-def _line(text: str, **style: object) -> dict[str, object]:
+def _make_line(text: str, **style: object) -> dict[str, object]:
     return {"type": "RichTextBlock", "inlines": [{"type": "TextRun", "text": fitted(text, LINE_MAX), **style}]}

@@ -22,7 +22,7 @@ ALERTS_MAX = 1_000
 
 
 def request(secrets: Secrets, notification: Notification, now_unix_ms: int) -> Request:
-    body = encoded(_document(notification))
+    body = encoded(_build_document(notification))
     headers = {"X-Dwd-Delivery": quote(notification.delivery_id, errors="replace")}
     if secrets.key:
         seconds = now_unix_ms // 1000
@@ -31,7 +31,7 @@ def request(secrets: Secrets, notification: Notification, now_unix_ms: int) -> R
     return Request(url=secrets.url, body=body, headers=headers, confirms=lambda _: True)
 
 
-def _document(notification: Notification) -> dict[str, object]:
+def _build_document(notification: Notification) -> dict[str, object]:
     alerts = notification.alerts[:ALERTS_MAX]
     return {
         "version": VERSION,
@@ -58,7 +58,7 @@ def _document(notification: Notification) -> dict[str, object]:
         ],
         "alerts_left_out": notification.alerts_left_out + len(notification.alerts) - len(alerts),
         "attachments": [
-            {"name": one.name, "media_type": one.media_type, "base64": base64.b64encode(one.content).decode()}
-            for one in notification.attachments
+            {"name": file.name, "media_type": file.media_type, "base64": base64.b64encode(file.content).decode()}
+            for file in notification.attachments
         ],
     }
