@@ -24,11 +24,11 @@ from dwd.runtime.observability.query import NODE, NOW, MetricHistory, Series, Sp
 
 ASK_SECONDS = 3.0
 SETTLE_SECONDS = 45.0
-"""By then every worker of a new daemon, or of a new leader of control, has fed its gauges."""
+"""The time that the workers of a new daemon or a new control group leader need to set their gauges."""
 PAUSE_SECONDS = 20.0
-"""Whoever has not evaluated for so long has not led control meanwhile."""
+"""After a gap this long between evaluations, the node counts as a new leader."""
 JUDGEMENTS_IN_WAIT = 10
-"""A rule that waits long before it fires or resolves is judged only so often in that time."""
+"""A rule with a long delay to fire or resolve is evaluated only about this many times in that delay."""
 
 _log = structlog.get_logger("dwd.alerting")
 
@@ -37,13 +37,13 @@ class EvaluatorPort(Protocol):
     """The interface through which the engine evaluates rules."""
 
     async def evaluate(self, rules: Sequence[Rule]) -> list[RuleResult]:
-        """Judges those of the rules that are due, within `ASK_SECONDS`. What fails is reported as not judged."""
+        """Evaluates the due rules within `ASK_SECONDS`. Failures are reported as missing data."""
         ...
 
 
 @dataclass(slots=True)
 class _LastResult:
-    """A rule's schedule and needs, and its last result with the inputs that it followed from."""
+    """A rule's period and queries, and its last result with the inputs that produced it."""
 
     rule: Rule
     period_seconds: int
@@ -58,42 +58,44 @@ class Evaluator:
     def __init__(self, history: MetricHistory, clock: Clock) -> None:
         self._history = history
         self._clock = clock
-        self._judged: dict[str, float] = {}
+        self._evaluated_at: dict[str, float] = {}
         self._called = self._since = -math.inf
         self._last: dict[str, _LastResult] = {}
 
     async def evaluate(self, rules: Sequence[Rule]) -> list[RuleResult]:
         now = self._clock.monotonic()
         if now - self._called > PAUSE_SECONDS:
-            self._since, self._judged = now, {}
+            self._since, self._evaluated_at = now, {}
         self._called = now
         due = [rule for rule in rules if self._is_due(rule, now)]
         if not due:
             return []
         readings, failures = await self._read(due, now)
-        self._judged.update((rule.name, now) for rule in due)
-        return [await self._judge_if_changed(self._last[rule.name], readings, failures) for rule in due]
+        self._evaluated_at.update((rule.name, now) for rule in due)
+        return [await self._evaluate_if_changed(self._last[rule.name], readings, failures) for rule in due]
 
     def _is_due(self, rule: Rule, now: float) -> bool:
-        """Periods begin at multiples of their length, so that rules fall due together and share a call."""
-        last, judged = self._last.get(rule.name), self._judged.get(rule.name)
+        """Returns whether a new period has begun. Periods are aligned, so rules fall due together and share a call."""
+        last, judged = self._last.get(rule.name), self._evaluated_at.get(rule.name)
         if last is None or last.rule is not rule:
             last = self._last[rule.name] = _LastResult(rule, _choose_period(rule), rule.condition.needs())
         return judged is None or now // last.period_seconds != judged // last.period_seconds
 
-    async def _judge_if_changed(self, last: _LastResult, readings: Readings, failures: dict[Span, str]) -> RuleResult:
-        """Conditions over a span also depend on the time, so they are always judged."""
+    async def _evaluate_if_changed(
+        self, last: _LastResult, readings: Readings, failures: dict[Span, str]
+    ) -> RuleResult:
+        """Reuses the last result if the inputs are unchanged. Conditions over a time span are always re-evaluated."""
         inputs = None
         if not failures and all(need.span is NOW for need in last.needs):
             series = [readings.series[need] for need in last.needs]
             inputs = series, readings.silent, readings.down, readings.unready, readings.leader_unready
         if last.result is None or inputs is None or inputs != last.inputs:
-            last.result = RuleResult(rule=last.rule, findings=await _judge(last.rule, readings, failures))
+            last.result = RuleResult(rule=last.rule, findings=await _evaluate_rule(last.rule, readings, failures))
             last.inputs = inputs
         return last.result
 
     async def _read(self, rules: Sequence[Rule], now: float) -> tuple[Readings, dict[Span, str]]:
-        """Returns what was read, and why a span could not be."""
+        """Runs the rules' queries. Returns the readings, and the error of each span that failed."""
         needs: dict[Span, list[Need]] = defaultdict(list)
         wanted = (need for rule in rules for need in self._last[rule.name].needs)
         for need in dict.fromkeys((UPTIME.need(), LEADERLESS.need(), MEMBER_DOWN.need(), *wanted)):
@@ -114,7 +116,7 @@ class Evaluator:
         readings = Readings(series=series, now_unix_ms=self._clock.unix_ms(), silent=frozenset(silent))
         if NOW in failures:
             return readings, dict.fromkeys(needs, failures[NOW])
-        return _with_nodes(readings, new_leader=now - self._since < SETTLE_SECONDS), failures
+        return _add_node_states(readings, new_leader=now - self._since < SETTLE_SECONDS), failures
 
 
 def _choose_period(rule: Rule) -> int:
@@ -122,7 +124,7 @@ def _choose_period(rule: Rule) -> int:
     return least * max(1, min(rule.for_seconds, rule.clear_seconds) // (JUDGEMENTS_IN_WAIT * least))
 
 
-def _with_nodes(readings: Readings, *, new_leader: bool) -> Readings:
+def _add_node_states(readings: Readings, *, new_leader: bool) -> Readings:
     members, reporting = MEMBER_DOWN.values(readings), LEADERLESS.values(readings)
     unready = (
         key for key, seconds in UPTIME.values(readings).items() if seconds < SETTLE_SECONDS or key not in reporting
@@ -135,7 +137,7 @@ def _with_nodes(readings: Readings, *, new_leader: bool) -> Readings:
     )
 
 
-async def _judge(rule: Rule, readings: Readings, failures: dict[Span, str]) -> ConditionResult:
+async def _evaluate_rule(rule: Rule, readings: Readings, failures: dict[Span, str]) -> ConditionResult:
     spans = {need.span for need in rule.condition.needs()}
     if failed := spans & failures.keys():
         return ConditionResult(doubts=tuple(MissingData(reason=failures[span]) for span in failed))

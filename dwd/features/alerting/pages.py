@@ -1,4 +1,4 @@
-"""Alerts: those that are open and those that were, silences, and the rules."""
+"""Console pages for open and resolved alerts, silences and rules."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RESOLVED_MAX = 20
 HISTORY_DAYS = 7
 
 
-def _matchers(text: str) -> list[str]:
+def _split_matchers(text: str) -> list[str]:
     """Splits "rule=NodeDown node=n2" as a shell would. Raises InvalidArgument."""
     try:
         return shlex.split(text)
@@ -25,8 +25,8 @@ def _matchers(text: str) -> list[str]:
         raise InvalidArgument("console.matchers", "unclosed quotation mark", hint=hint) from None
 
 
-async def _open(view: View) -> Values:
-    matchers = _matchers(view.arguments["match"])
+async def _load_open_alerts(view: View) -> Values:
+    matchers = _split_matchers(view.arguments["match"])
     return {"found": await view.look("Alerts/ListAlerts", matchers=matchers, limit=OPEN_MAX)}
 
 
@@ -34,21 +34,21 @@ async def _silences(view: View) -> Values:
     return {"silences": (await view.look("Alerts/ListSilences")).silences, "now_unix_ms": view.clock.unix_ms()}
 
 
-async def _resolved(view: View) -> Values:
-    since, matchers = view.clock.unix_ms() - HISTORY_DAYS * DAY_MS, _matchers(view.arguments["match"])
-    found = await view.look("Alerts/ListAlertHistory", since_unix_ms=since, matchers=matchers, limit=RESOLVED_MAX)
-    return {"found": found, "days": HISTORY_DAYS}
+async def _load_resolved(view: View) -> Values:
+    since, matchers = view.clock.unix_ms() - HISTORY_DAYS * DAY_MS, _split_matchers(view.arguments["match"])
+    history = await view.look("Alerts/ListAlertHistory", since_unix_ms=since, matchers=matchers, limit=RESOLVED_MAX)
+    return {"found": history, "days": HISTORY_DAYS}
 
 
-async def _rules(view: View) -> Values:
+async def _load_rules(view: View) -> Values:
     return {"rules": (await view.look("Alerts/ListAlertRules")).rules}
 
 
-async def _alert(view: View) -> Values:
+async def _load_alert(view: View) -> Values:
     return {"found": await view.look("Alerts/GetAlert", id=view.arguments["alert"])}
 
 
-async def _alert_page(view: View) -> Values:
+async def _load_alert_page(view: View) -> Values:
     alert = (await view.look("Alerts/GetAlert", id=view.arguments["alert"])).alert
     labels = {"rule": alert.rule, **dict(sorted(alert.labels.items()))}
     return {"matchers": shlex.join(f"{name}={value}" for name, value in labels.items() if name != "severity")}
@@ -59,10 +59,10 @@ async def _resolve(view: View, form: Arguments) -> Done:
     return Done(message=f"Alert {form['id']} is resolved. It will fire again if its condition is still true.")
 
 
-async def _silence(view: View, form: Arguments) -> Done:
-    seconds, matchers = parse_duration(form["duration"]), _matchers(form["matchers"])
-    made = await view.call("Alerts/AddSilence", matchers=matchers, seconds=seconds, comment=form["comment"])
-    return Done(message=f"Silence {made.id} was created for {format_duration(seconds)}.")
+async def _add_silence(view: View, form: Arguments) -> Done:
+    seconds, matchers = parse_duration(form["duration"]), _split_matchers(form["matchers"])
+    silence = await view.call("Alerts/AddSilence", matchers=matchers, seconds=seconds, comment=form["comment"])
+    return Done(message=f"Silence {silence.id} was created for {format_duration(seconds)}.")
 
 
 async def _end_silence(view: View, form: Arguments) -> Done:
@@ -78,24 +78,24 @@ PAGES = (
         section=Section.WATCH,
         query=("match",),
         parts=(
-            Part(name="open", load=_open, seconds=3),
+            Part(name="open", load=_load_open_alerts, seconds=3),
             Part(name="silences", load=_silences, seconds=10),
-            Part(name="resolved", load=_resolved, seconds=15),
+            Part(name="resolved", load=_load_resolved, seconds=15),
         ),
-        actions={"acknowledge": acknowledge, "silence": _silence, "end-silence": _end_silence},
+        actions={"acknowledge": acknowledge, "silence": _add_silence, "end-silence": _end_silence},
     ),
     Page(
         path=f"{ROOT}/alerts/rules",
         title="Alert rules",
         template="alert_rules.html",
-        parts=(Part(name="rules", load=_rules, seconds=30),),
+        parts=(Part(name="rules", load=_load_rules, seconds=30),),
     ),
     Page(
         path=f"{ROOT}/alerts/{{alert}}",
         title="Alert {alert}",
         template="alert.html",
-        load=_alert_page,
-        parts=(Part(name="alert", load=_alert, seconds=3),),
-        actions={"acknowledge": acknowledge, "resolve": _resolve, "silence": _silence},
+        load=_load_alert_page,
+        parts=(Part(name="alert", load=_load_alert, seconds=3),),
+        actions={"acknowledge": acknowledge, "resolve": _resolve, "silence": _add_silence},
     ),
 )

@@ -1,4 +1,4 @@
-"""Where other features add their alert rules, and the signals that those read."""
+"""Extension points through which other features add alert rules and the gauges that those rules read."""
 
 from __future__ import annotations
 

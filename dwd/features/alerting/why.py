@@ -1,4 +1,4 @@
-"""Alerts: what one waits for before it fires, is heard, or ends."""
+"""Explains for `dwctl why` what an alert waits for before it fires, is delivered, or is resolved."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.features.context import FeatureContext
 
 
 async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) -> Explanation | None:
-    """`name` is an id like a17, or a rule that has an open alert."""
+    """Explains an alert, or returns None. `name` is an ID like a17, or a rule that has an open alert."""
     snapshot = await alert_service(context).snapshot()
     try:
         return explained(snapshot, await alert_service(context).find(snapshot, name))
@@ -29,19 +29,19 @@ async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) ->
 def explained(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
     by = alert.resolved_by if alert.state is State.RESOLVED else alert.acknowledged_by
     status = f"{alert.severity.name.lower()}, {alert.state}{by and ' by '}{by}"
-    own = (subjects.alert(alert.name),) if alert.number else ()
+    alert_subjects = (subjects.alert(alert.name),) if alert.number else ()
     return Explanation(
         id=alert.name or alert.rule,
         what="alert",
         standing=f"{status}: {events.summary(alert, snapshot.config.rules)}",
         reasons=()
         if alert.state is State.RESOLVED
-        else (*_of_condition(snapshot, alert), *_of_people(snapshot, alert)),
-        subjects=(*own, *events.subjects_of(alert)),
+        else (*_explain_condition(snapshot, alert), *_explain_delivery(snapshot, alert)),
+        subjects=(*alert_subjects, *events.subjects_of(alert)),
     )
 
 
-def _of_condition(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
+def _explain_condition(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
     rule = in_force(snapshot.config.rules, snapshot.stored.tunings).get(alert.rule)
     if rule is None:
         yield Reason(about="resolution", waits_for="the control group leader, because the rule is disabled")
@@ -58,25 +58,25 @@ def _of_condition(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
         yield Reason(about="resolution", waits_for=what, next=rule.command_of(alert.labels))
 
 
-def _of_people(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
+def _explain_delivery(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]:
     if not alert.number:
         return
     incident = snapshot.incident_of(alert)
-    for one in snapshot.stored.deliveries.values():
-        if incident is not None and one.dedup_key == incident.dedup_key and one.error:
-            refused = one.dead and not one.due_steady_ms
-            what = f"{'an operator, because it failed permanently' if refused else 'a retry'}: {one.error}"
-            yield Reason(about=f"delivery to {one.channel}", waits_for=what, next="dwctl alert outbox list")
+    for delivery in snapshot.stored.deliveries.values():
+        if incident is not None and delivery.dedup_key == incident.dedup_key and delivery.error:
+            refused = delivery.dead and not delivery.due_steady_ms
+            what = f"{'an operator, because it failed permanently' if refused else 'a retry'}: {delivery.error}"
+            yield Reason(about=f"delivery to {delivery.channel}", waits_for=what, next="dwctl alert outbox list")
     if alert.state is not State.FIRING:
         return
     if muted := snapshot.muting.reason(alert):
-        after = "dwctl alert list" if muted.startswith("alert ") else "dwctl alert silence list"
-        yield Reason(about="the notification", waits_for=f"{muted} to end", next=after)
+        command = "dwctl alert list" if muted.startswith("alert ") else "dwctl alert silence list"
+        yield Reason(about="the notification", waits_for=f"{muted} to end", next=command)
     elif incident is None:
         yield Reason(about="the notification", waits_for="a matching channel", next="dwctl alert channels list")
     else:
-        told = f"; sent to {', '.join(incident.told)}" if incident.told else ""
-        yield Reason(about="the alert", waits_for=f"acknowledgment{told}", next=f"dwctl alert ack {alert.name}")
+        sent_to = f"; sent to {', '.join(incident.told)}" if incident.told else ""
+        yield Reason(about="the alert", waits_for=f"acknowledgment{sent_to}", next=f"dwctl alert ack {alert.name}")
 
 
 FINDERS = {"alert": explain}

@@ -93,15 +93,15 @@ def _load_joined_identity(paths: Paths, token_text: str, clock: Clock) -> Identi
 
     Raises AlreadyExists if it belongs to another cluster than the token, and SafetyRefused if it was removed.
     """
-    cluster, identity = cluster_of_token(token_text), identities.load(paths.identity, clock=clock)
-    if identity.cluster_id != cluster:
+    cluster, saved = cluster_of_token(token_text), identities.load(paths.identity, clock=clock)
+    if saved.cluster_id != cluster:
         raise AlreadyExists(
             "node.already_initialised",
-            f"{paths.identity} contains a node identity of cluster {identity.cluster_id}, but the token is for {cluster}",
+            f"{paths.identity} contains a node identity of cluster {saved.cluster_id}, but the token is for {cluster}",
             hint="start the existing node with `dwd run`, or use a separate identity_dir and data_dir for the new node",
         )
-    require_not_removed(OsFiles(), paths, identity)
-    return identity
+    require_not_removed(OsFiles(), paths, saved)
+    return saved
 
 
 def _load_or_start_join(paths: Paths, rng: Rng) -> _Pending:

@@ -47,9 +47,9 @@ class NotificationDispatcher:
     ) -> None:
         self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
         self._busy: set[str] = set()
-        self._taken: dict[str, int] = {}
-        """The number of the delivery that each channel took, until control knows that."""
-        self._trouble: Exception | None = None
+        self._accepted: dict[str, int] = {}
+        """The number of the delivery that each channel accepted, until the control group has recorded that."""
+        self._last_error: Exception | None = None
         self.idle_seconds = IDLE_SECONDS
         self._on_done = on_done
 
@@ -59,11 +59,11 @@ class NotificationDispatcher:
 
     async def work(self) -> Progress:
         """Starts the attempts that are due. Raises any error that an earlier one got from the control group."""
-        trouble, self._trouble, self.idle_seconds = self._trouble, None, IDLE_SECONDS
+        error, self._last_error, self.idle_seconds = self._last_error, None, IDLE_SECONDS
         if (tenure := self._tenure()) is None:
             return Progress.IDLE
-        if trouble is not None:
-            raise trouble
+        if error is not None:
+            raise error
         stored = await self._store.read(nearby=True)
         for channel, (_, wait_ms) in outbox.next_of_each_channel(stored, tenure.steady_ms()).items():
             if channel in self._busy or not tenure.holds(stored.head):
@@ -79,13 +79,13 @@ class NotificationDispatcher:
         try:
             await self._deliver_next(channel, tenure)
         except Exception as error:  # noqa: BLE001 - `work` raises it; on this task it would end the node
-            self._trouble = error
+            self._last_error = error
         finally:
             self._busy.discard(channel)
         self._on_done()
 
     async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
-        """Confirms leadership with the quorum first, so that a deposed leader sends nothing."""
+        """Sends a channel's next delivery. It reads from the quorum first, so that a deposed leader sends nothing."""
         stored = await self._store.read()
         delivery, wait_ms = outbox.next_of_each_channel(stored, tenure.steady_ms()).get(channel, (None, 0))
         if delivery is None or wait_ms or not tenure.holds(stored.head):
@@ -93,10 +93,10 @@ class NotificationDispatcher:
         if (message := await self._store.message(delivery.message)) is None:
             return
         outcome: Outcome = Delivered()
-        if self._taken.get(channel) != delivery.number:
+        if self._accepted.get(channel) != delivery.number:
             outcome = await send(self._channels, channel, replace(message, delivery_id=delivery.delivery_id))
         if isinstance(outcome, Delivered):
-            self._taken[channel] = delivery.number
+            self._accepted[channel] = delivery.number
         try:
             await self._store.change(
                 lambda draft: outbox.settle(draft, delivery, message, outcome, self._rng), tenure=tenure
@@ -104,7 +104,7 @@ class NotificationDispatcher:
         except Exception:  # the back-off is not written either, as when the disks are full
             await asyncio.sleep(max(UNWRITTEN_SECONDS, outcome.after_seconds if isinstance(outcome, Retry) else 0))
             raise
-        self._taken.pop(channel, None)
+        self._accepted.pop(channel, None)
 
 
 async def send(channels: ChannelPort, channel: str, message: Notification) -> Outcome:

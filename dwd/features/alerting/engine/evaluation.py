@@ -1,7 +1,7 @@
-"""Evaluates the rules on the leader of control, and writes what follows from them.
+"""Evaluates the rules on the control group's leader, and stores the resulting changes.
 
-A leader first claims a tenure in the state, and only then looks at the cluster. Its changes are refused once another
-node has claimed one. So a leader that stood still cannot act on what it saw before.
+A leader writes a fencing token (`Tenure`) before it reads any metrics. Its changes are refused once another node has
+written one. So a stalled leader cannot act on outdated results.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ FOLLOWER_SECONDS = 30.0
 """Other nodes only wait to be woken by an election."""
 WATCHING_SECONDS = 30.0
 JUDGEMENT_SECONDS = 20.0
-"""Older judgements are not acted on: the process has stood still since it made them."""
+"""Older results are discarded, because the process must have stalled since it computed them."""
 UNWRITABLE_SECONDS = 30.0
 """Control counts as unwritable once every write of its leader has failed for this long."""
 OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
-"""The engine judges these itself."""
+"""The rules that the engine evaluates itself, without metrics."""
 
 
 class Evaluation:
-    """Worker "alerting.evaluate". `leads` says whether this node leads a control that can keep alerts."""
+    """The worker that evaluates rules. `leads` says whether this node leads a control group that supports alerts."""
 
     name = "alerting.evaluate"
 
@@ -53,15 +53,15 @@ class Evaluation:
         clock: Clock,
         rng: Rng,
     ) -> None:
-        self._store, self._judge, self._config, self._leads = store, judge, config, leads
+        self._store, self._evaluator, self._config, self._leads = store, judge, config, leads
         self._clock, self._rng, self._on_round = clock, rng, on_round
         self._tenure: Tenure | None = None
         self._unfinished: Sequence[RuleResult] = ()
-        self._played = self._evaluated_at = float("-inf")
+        self._last_round_at = self._evaluated_at = float("-inf")
         self._failing_since: float | None = None
         self._write_error = ""
         self.unjudged: dict[str, str] = {}
-        """Why a rule could not be judged when it was tried last."""
+        """Why each rule could not be evaluated in its last attempt."""
 
     @property
     def idle_seconds(self) -> float:
@@ -71,11 +71,11 @@ class Evaluation:
         return self._tenure if self._leads() else None
 
     def is_watching(self) -> bool:
-        """Returns whether this node has evaluated the rules lately, and could write what followed."""
-        return self.tenure() is not None and self._clock.monotonic() - self._played <= WATCHING_SECONDS
+        """Returns whether this node has recently evaluated the rules and stored the results."""
+        return self.tenure() is not None and self._clock.monotonic() - self._last_round_at <= WATCHING_SECONDS
 
     def why_unwritable(self) -> str:
-        """Returns the last error if this node leads a control that is unwritable, or else an empty string."""
+        """Returns the last write error if this node leads an unwritable control group, or else an empty string."""
         return self._write_error if self._write_error and self._leads() else ""
 
     @property
@@ -96,9 +96,9 @@ class Evaluation:
             with self._tracking_failures():
                 self._tenure = await self._store.change(self._claim)
         tenure, results, self._unfinished = self._tenure, self._unfinished, ()
-        results = results or await self._judged()
+        results = results or await self._evaluate_rules()
 
-        def play(draft: Draft) -> Work[bool | None]:
+        def apply_results(draft: Draft) -> Work[bool | None]:
             if not tenure.holds(draft.head):
                 return None
             if self._failing_since is not None:  # only a write shows that control works again, so force one
@@ -107,11 +107,11 @@ class Evaluation:
             return (yield from rounds.run_round(draft, self._config(), results if recent else ()))
 
         with self._tracking_failures():
-            finished = await self._store.change_in_pieces(play, tenure=tenure, nearby=True)
+            finished = await self._store.change_in_pieces(apply_results, tenure=tenure, nearby=True)
         if finished is None:
             self._tenure = None
             return Progress.THROTTLED
-        self._played, self._unfinished = self._clock.monotonic(), () if finished else results
+        self._last_round_at, self._unfinished = self._clock.monotonic(), () if finished else results
         if self._store.last.deliveries:
             self._on_round()
         return Progress.IDLE if finished else Progress.BUSY
@@ -133,9 +133,9 @@ class Evaluation:
         draft.head = replace(draft.head, evaluator=token)
         return Tenure(token=token, ahead_ms=draft.steady_ms - int(self._clock.monotonic() * 1000), clock=self._clock)
 
-    async def _judged(self) -> list[RuleResult]:
+    async def _evaluate_rules(self) -> list[RuleResult]:
         self._evaluated_at = self._clock.monotonic()
         rules = in_force(self._config().rules, self._store.last.tunings)
-        results = await self._judge.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
+        results = await self._evaluator.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
         self.unjudged |= {result.rule.name: result.unjudged for result in results}
         return results

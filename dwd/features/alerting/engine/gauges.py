@@ -39,12 +39,12 @@ Readings = list[tuple[float, Mapping[str, str]]]
 
 @contextmanager
 def exported(stored: Callable[[], EngineState | None], channels: ChannelPort) -> Iterator[None]:
-    """`stored` returns None on a node that does not evaluate."""
+    """Exports the gauges during the block. `stored` returns None on a node that does not evaluate rules."""
 
     def alerts() -> Readings:
-        if (found := stored()) is None:
+        if (engine_state := stored()) is None:
             return []
-        counts = Counter((alert.severity, alert.state) for alert in found.alerts.values())
+        counts = Counter((alert.severity, alert.state) for alert in engine_state.alerts.values())
         return [
             (counts[severity, state], {"severity": severity.name.lower(), "state": state.value})
             for severity in Severity
@@ -53,9 +53,9 @@ def exported(stored: Callable[[], EngineState | None], channels: ChannelPort) ->
         ]
 
     def deliveries(*, dead: bool) -> Readings:
-        if (found := stored()) is None:
+        if (engine_state := stored()) is None:
             return []
-        counts = Counter(one.channel for one in found.deliveries.values() if one.dead is dead)
+        counts = Counter(delivery.channel for delivery in engine_state.deliveries.values() if delivery.dead is dead)
         return [(counts[channel.name], {"channel": channel.name}) for channel in channels.known()]
 
     with ExitStack() as stack:

@@ -20,11 +20,11 @@ from dwd.runtime.files import Files
 SILENCE_SECONDS = 3.0
 ASK_SECONDS = 1.5
 ASKED_MAX = 8
-"""A node asks the first so many of the order, and so many that stand right before it."""
+"""A node probes this many nodes at the start of the order, and this many directly before itself."""
 SHORT_TERM_TIMEOUTS = 12
-"""A term is short if it ends within so many election timeouts, of at least a second each."""
+"""A term is short if it ends within this many election timeouts, of at least a second each."""
 SHORT_TERMS_MAX = 5
-"""After so many short terms in a row, a node with a full disk counts a new leader only once it has lasted."""
+"""After this many short terms in a row, a node with a full disk counts a new leader only once it has lasted."""
 
 
 class ControlQuorum:
@@ -44,7 +44,7 @@ class ControlQuorum:
 
     def is_led(self) -> bool:
         leader = self._host.leader_node(CONTROL_GROUP)
-        return not self._leaders_resign() and leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
+        return not self._are_leaders_resigning() and leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
 
     def votes(self) -> bool:
         return self._node in self._voters()
@@ -54,11 +54,11 @@ class ControlQuorum:
         order = sorted({self._node, *(row.node for row in self._meta.view.topology().nodes)})
         order.sort(key=lambda node: node not in voters)
         before = order[: order.index(self._node)]
-        asked = {*before[:ASKED_MAX], *before[-ASKED_MAX:]}
-        return not await fan_out(asked, lambda node: self._clocks.unix_ms(node, seconds=ASK_SECONDS))
+        probed = {*before[:ASKED_MAX], *before[-ASKED_MAX:]}
+        return not await fan_out(probed, lambda node: self._clocks.unix_ms(node, seconds=ASK_SECONDS))
 
-    def _leaders_resign(self) -> bool:
-        """Voters with full disks still elect leaders. Each resigns at once, but its followers are not told."""
+    def _are_leaders_resigning(self) -> bool:
+        """Detects a run of short terms. Leaders with full disks resign at once without telling their followers."""
         if self._host.full() is None:
             return False
         try:
@@ -86,12 +86,12 @@ class OutageFile:
         return await asyncio.to_thread(self._load)
 
     async def keep(self, known: Outage | None) -> None:
-        await asyncio.to_thread(self._keep, known)
+        await asyncio.to_thread(self._save, known)
 
     def _load(self) -> Outage | None:
         return from_json(Outage, self._files.read(self._path)) if self._files.exists(self._path) else None
 
-    def _keep(self, known: Outage | None) -> None:
+    def _save(self, known: Outage | None) -> None:
         if known is not None:
             self._files.write_durably(self._path, to_json(known))
         elif self._files.exists(self._path):

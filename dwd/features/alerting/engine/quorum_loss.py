@@ -82,7 +82,7 @@ class _Sending:
 
 
 class QuorumLossNotifier:
-    """Worker "alerting.quorum"."""
+    """The worker that sends the quorum loss alert, and queues its resolution afterward."""
 
     name = "alerting.quorum"
     idle_seconds = 2.0
@@ -101,14 +101,14 @@ class QuorumLossNotifier:
         rng: Rng,
         quiet_at: Callable[[], float] = lambda: -math.inf,
     ) -> None:
-        """`quiet_at` returns when the node was last found quiet, which it only is with a leader."""
+        """`quiet_at` returns when the node was last in a steady state, which implies that it had a leader."""
         self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
         self._outage_file, self._config, self._clock, self._rng = outage_file, config, clock, rng
         self._why_unwritable, self._quiet_at = why_unwritable, quiet_at
         self._led_at = self._looked_at = clock.monotonic()
         self._was_led = self._loaded = False
         self._sending = _Sending()
-        self._under_way: set[asyncio.Task[None]] = set()
+        self._in_flight: set[asyncio.Task[None]] = set()
         self.outage: Outage | None = None
 
     @property
@@ -127,8 +127,8 @@ class QuorumLossNotifier:
             await self._raise_alarm(write_error)
             return Progress.IDLE
         self._led_at, self._was_led = self._clock.monotonic(), True
-        if (known := self.outage) is not None and not self._under_way:  # the resolution comes after every trigger
-            await self._store.change(lambda draft: outage.end(draft, self._config(), known))
+        if (current := self.outage) is not None and not self._in_flight:  # the resolution comes after every trigger
+            await self._store.change(lambda draft: outage.end(draft, self._config(), current))
             self.outage, self._sending = None, _Sending()
             await self._outage_file.keep(None)
         return Progress.IDLE
@@ -147,43 +147,57 @@ class QuorumLossNotifier:
         if waited < 0:
             return
         since = unix_ms - int((now - self._led_at) * 1000)
-        known = self.outage or outage.begun(rule, self._quorum.node, write_error, since_unix_ms=since, unix_ms=unix_ms)
+        current = self.outage or outage.begun(
+            rule, self._quorum.node, write_error, since_unix_ms=since, unix_ms=unix_ms
+        )
         self._sending.speaker |= bool(write_error)
-        due = await self._due(known, config, stored, int(waited * 1000))
-        known = replace(known, told=tuple(dict.fromkeys((*known.told, *due))))
-        if known != self.outage:
-            self.outage = known
+        due = await self._find_due_channels(current, config, stored, int(waited * 1000))
+        current = replace(current, told=tuple(dict.fromkeys((*current.told, *due))))
+        if current != self.outage:
+            self.outage = current
             with suppress(DwError):  # a full disk is a likely cause of the outage, and must not keep it secret
-                await self._outage_file.keep(known)
+                await self._outage_file.keep(current)
         for channel in due:
             self._sending.due[channel] = float("inf")
-            task = self._tasks.spawn(self._trigger(known, config, channel), name=f"{self.name}/{channel}")
-            self._under_way.add(task)
-            task.add_done_callback(self._under_way.discard)
+            task = self._tasks.spawn(self._send_trigger(current, config, channel), name=f"{self.name}/{channel}")
+            self._in_flight.add(task)
+            task.add_done_callback(self._in_flight.discard)
 
-    async def _due(self, known: Outage, config: AlertContext, stored: EngineState, waited_ms: int) -> Sequence[str]:
-        alert, sending, now = known.alert, self._sending, self._clock.monotonic()
+    async def _find_due_channels(
+        self, current: Outage, config: AlertContext, stored: EngineState, waited_ms: int
+    ) -> Sequence[str]:
+        alert, sending, now = current.alert, self._sending, self._clock.monotonic()
         if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).reason(alert):
             return ()
         policy = policies.policy_for(alert, policies.in_order(stored.policies))
         routed = policies.route(policy, alert, config.channels, waited_ms)
         repeat_seconds = policies.repeat_seconds(policy)
-        for one in config.channels:
-            if one.kind.keeps_incidents and now - sending.delivered.get(one.name, now) >= repeat_seconds:
-                del sending.delivered[one.name], sending.due[one.name]
-        waiting = [one for one in config.channels if one.name in routed and sending.due.get(one.name, 0.0) <= now]
+        for channel in config.channels:
+            if channel.kind.keeps_incidents and now - sending.delivered.get(channel.name, now) >= repeat_seconds:
+                del sending.delivered[channel.name], sending.due[channel.name]
+        waiting = [
+            channel
+            for channel in config.channels
+            if channel.name in routed and sending.due.get(channel.name, 0.0) <= now
+        ]
         if waiting and not sending.speaker and now - sending.asked >= SPEAKER_SECONDS:
             sending.asked, sending.speaker = now, await self._quorum.is_speaker()
-        return [one.name for one in waiting if sending.speaker or (one.kind.keeps_incidents and self._quorum.votes())]
+        return [
+            channel.name
+            for channel in waiting
+            if sending.speaker or (channel.kind.keeps_incidents and self._quorum.votes())
+        ]
 
-    async def _trigger(self, known: Outage, config: AlertContext, channel: str) -> None:
+    async def _send_trigger(self, current: Outage, config: AlertContext, channel: str) -> None:
         """Sends the trigger. Failures are retried throughout the outage, because there is no dead-letter queue."""
-        message = outage.message(known, config, Action.TRIGGER, self._clock.unix_ms())
+        message = outage.message(current, config, Action.TRIGGER, self._clock.unix_ms())
         outcome = await send(self._channels, channel, message)
         if isinstance(outcome, Delivered):
             self._sending.delivered[channel] = self._clock.monotonic()
             return
         _log.warning("failed to deliver the alert for control group quorum loss", channel=channel, error=outcome.reason)
         attempts = self._sending.attempts[channel] = self._sending.attempts.get(channel, 0) + 1
-        asked = outcome.after_seconds if isinstance(outcome, Retry) else outbox.BACKOFF_SECONDS_MAX
-        self._sending.due[channel] = self._clock.monotonic() + max(asked, outbox.backoff_seconds(attempts, self._rng))
+        minimum_wait = outcome.after_seconds if isinstance(outcome, Retry) else outbox.BACKOFF_SECONDS_MAX
+        self._sending.due[channel] = self._clock.monotonic() + max(
+            minimum_wait, outbox.backoff_seconds(attempts, self._rng)
+        )

@@ -35,7 +35,7 @@ class AlertSnapshot:
     muting: Muter
 
     def incident_of(self, alert: Alert) -> Incident | None:
-        return next((one for one in self.stored.incidents.values() if alert.number in one.alerts), None)
+        return next((incident for incident in self.stored.incidents.values() if alert.number in incident.alerts), None)
 
     def unheard_rules(self) -> tuple[str, ...]:
         """Returns the critical rules whose alerts go to no channel, unless a route asks for some label's value."""
@@ -52,7 +52,7 @@ class AlertSnapshot:
 
 @frozen
 class AlertService:
-    """Each node has one. Its calls raise whatever `EngineStore` raises."""
+    """A node's access to alerts. Its calls raise whatever `EngineStore` raises."""
 
     store: EngineStore
     config: Callable[[], AlertContext]

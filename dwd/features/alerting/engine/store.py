@@ -2,7 +2,7 @@
 
     alerts/head              every change rewrites it, and names the revision that it expects
     alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, tunings, and the keys of reports
-    alerts/message/NUMBER    what deliveries say; it goes with the last of them
+    alerts/message/NUMBER    a message body, deleted with its last delivery
     alerts/history/NUMBER    the latest resolved alerts
 
 Invariant: the revision of the head names one state of everything else. It is read first, so a state that was read
@@ -48,11 +48,11 @@ HISTORY_MAX = 5_000
 READ_SECONDS = 3.0
 WRITE_SECONDS = 8.0
 PIECE = 200
-"""So many records are read or written between two turns of the event loop."""
+"""How many records are read or written before yielding to the event loop."""
 
 
 class Control(RecordBackend, Protocol):
-    """What the store needs of metadata. `MetaClient` has it."""
+    """The part of `MetaClient` that the store uses."""
 
     async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
@@ -78,7 +78,10 @@ SILENCES = f"{OPEN}silences/"
 
 
 class EngineStore:
-    """Each node has one. Raises whatever proposals and queries raise. `unix_ms` is the time that the cluster trusts."""
+    """Reads and changes the engine's state, and raises whatever proposals and queries raise.
+
+    `unix_ms` returns the time that the cluster trusts.
+    """
 
     def __init__(self, control: Control, clock: Clock, unix_ms: Callable[[], int]) -> None:
         self._control, self._clock, self._unix_ms = control, clock, unix_ms
@@ -93,11 +96,12 @@ class EngineStore:
 
     async def read(self, *, nearby: bool = False) -> EngineState:
         """Returns the state: linearizably, or from this node's copy, which needs no quorum."""
-        return (await self._load(self._reader(nearby=nearby)))[1]
+        return (await self._load(self._make_reader(nearby=nearby)))[1]
 
     async def change(self, edit: Callable[[Draft], A], *, tenure: Tenure | None = None) -> A:
-        """Writes what `edit` makes of the newest state, and returns its result. It is called again whenever another
-        node came between. Raises what `edit` raises, and then changes nothing.
+        """Applies `edit` to the newest state, stores the change, and returns the result of `edit`.
+
+        `edit` runs again after a concurrent change. If it raises, nothing is changed.
         """
 
         def work(draft: Draft) -> Work[A]:
@@ -109,15 +113,18 @@ class EngineStore:
     async def change_in_pieces(
         self, edit: Callable[[Draft], Work[A]], *, tenure: Tenure | None = None, nearby: bool = False
     ) -> A:
-        """Does what `change` does. With `nearby` it begins from this node's copy: to change nothing is then free."""
+        """Works like `change`, but `edit` may yield to the event loop.
+
+        With `nearby`, the first attempt reads the local replica, so an edit that changes nothing needs no quorum.
+        """
 
         async def attempt() -> A:
             nonlocal nearby
-            read, nearby = self._reader(nearby=nearby), False
+            read, nearby = self._make_reader(nearby=nearby), False
             revision, before = await self._load(read)
             draft = Draft(before, self._unix_ms(), tenure)
             result = await in_turns(edit(draft))
-            records = await in_turns(collect(_changes(before, draft), PIECE))
+            records = await in_turns(collect(_diff_records(before, draft), PIECE))
             if records or draft.events or draft.head != before.head:
                 await self._write(revision, draft, records)
             return result
@@ -131,13 +138,13 @@ class EngineStore:
             raise Busy("alert.contended", "too many concurrent changes to alerts", hint="retry the command") from None
 
     async def message(self, number: int) -> Notification | None:
-        """Returns None where all its deliveries are over."""
-        row = await _find(self._reader(nearby=False), MESSAGES + numbered(number))
+        """Returns a stored message, or None once it has no deliveries left."""
+        row = await _find(self._make_reader(nearby=False), MESSAGES + numbered(number))
         return None if row is None else from_json(Notification, row.body)
 
     async def history(self, *, nearby: bool = False) -> AsyncIterator[Alert]:
-        """Yields the resolved alerts, in the order of their ends."""
-        async for row in each_row(self._reader(nearby=nearby), ListRecords(prefix=HISTORY, limit=PIECE)):
+        """Yields the resolved alerts in the order in which they were resolved."""
+        async for row in each_row(self._make_reader(nearby=nearby), ListRecords(prefix=HISTORY, limit=PIECE)):
             yield from_json(Alert, row.body)
 
     async def _write(self, revision: int, draft: Draft, records: list[SetRecord]) -> None:
@@ -168,21 +175,23 @@ class EngineStore:
             self._revision, self._stored = head.revision, stored
         return head.revision, stored
 
-    def _reader(self, *, nearby: bool) -> ReadRecords:
+    def _make_reader(self, *, nearby: bool) -> ReadRecords:
         ask = partial(self._control.read_nearby, CONTROL_GROUP) if nearby else self._control.read
         return lambda query: ask(query, deadline=self._clock.monotonic() + READ_SECONDS)
 
 
 def maintenance_windows(copy: RecordCopy) -> tuple[Silence, ...]:
-    """Returns those of this node's copy of control: coming, present, and ended within a day.
+    """Returns the maintenance windows in the local replica: future, current, and ended within the last day.
 
     A window without matchers covers the whole cluster.
     """
     silences = (from_json(Silence, row.body) for row in copy.records(SILENCES))
-    return tuple(one for one in silences if one.maintenance and one.starts_unix_ms < one.ends_unix_ms)
+    return tuple(
+        silence for silence in silences if silence.maintenance and silence.starts_unix_ms < silence.ends_unix_ms
+    )
 
 
-def _changes(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
+def _diff_records(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
     for name in _TABLES:
         old: Mapping[object, object] = getattr(before, name)
         new: Mapping[object, object] = getattr(draft, name)
@@ -202,7 +211,7 @@ def _changes(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
 
 
 def _path(table: str, key: object) -> str:
-    """Numbers keep their order. Other keys may be long and hold anything, so they go by a digest."""
+    """Returns a record's path. Numbers keep their order. Other keys are hashed, because they may be any text."""
     name = numbered(key) if isinstance(key, int) else hashlib.sha256(json.dumps(key).encode()).hexdigest()[:32]
     return f"{OPEN}{table}/{name}"
 

@@ -12,19 +12,19 @@ from dwd.runtime.observability.query import NODE, Combine
 _UNCOUNTED = Threshold(level("dwd.blocks.uncounted"))
 
 
-def _counted(signal: Signal, says: str) -> Incomplete:
-    """Each node counts the blocks of the shards that it leads."""
+def _make_count_condition(signal: Signal, says: str) -> Incomplete:
+    """Returns a threshold on a block count that cannot clear until every shard's leader has counted its blocks."""
     return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "block counts are missing for some shards")
 
 
-def _short(state: str) -> Signal:
+def _count_blocks(state: str) -> Signal:
     return level("dwd.blocks.short", combine=Combine.SUM, state=state)
 
 
 RULES = (
     Rule(
         name="BlocksUnreadable",
-        condition=_counted(_short("unreadable"), "Blocks with too few fragments: {value}"),
+        condition=_make_count_condition(_count_blocks("unreadable"), "Blocks with too few fragments: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -42,7 +42,7 @@ RULES = (
     ),
     Rule(
         name="BlocksExposed",
-        condition=_counted(_short("exposed"), "Blocks with no redundancy left: {value}"),
+        condition=_make_count_condition(_count_blocks("exposed"), "Blocks with no redundancy left: {value}"),
         severity=Severity.CRITICAL,
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
@@ -60,7 +60,7 @@ RULES = (
     ),
     Rule(
         name="BlocksDegraded",
-        condition=_counted(_short("degraded"), "Degraded blocks: {value}"),
+        condition=_make_count_condition(_count_blocks("degraded"), "Degraded blocks: {value}"),
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=MINUTE,
@@ -74,7 +74,9 @@ RULES = (
     ),
     Rule(
         name="BlocksUnderprotected",
-        condition=_counted(level("dwd.blocks.underprotected", combine=Combine.SUM), "Blocks to convert: {value}"),
+        condition=_make_count_condition(
+            level("dwd.blocks.underprotected", combine=Combine.SUM), "Blocks to convert: {value}"
+        ),
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=MINUTE,
@@ -88,7 +90,9 @@ RULES = (
     ),
     Rule(
         name="RepairsFailing",
-        condition=_counted(level("dwd.blocks.heal.parked", combine=Combine.SUM), "Blocks whose repair failed: {value}"),
+        condition=_make_count_condition(
+            level("dwd.blocks.heal.parked", combine=Combine.SUM), "Blocks whose repair failed: {value}"
+        ),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,
         clear_seconds=10 * MINUTE,

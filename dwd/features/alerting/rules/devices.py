@@ -12,18 +12,18 @@ from dwd.runtime.observability.query import NODE, Span
 _AVAILABLE = level("dwd.devices.available", NODE, "device", unit=Unit.BYTES)
 
 
-def _is(state: str, says: str) -> Threshold:
+def _match_state(state: str, says: str) -> Threshold:
     return Threshold(flag("dwd.devices.state", NODE, "device", state=state), says=says)
 
 
-def _of_the_device(*rules: str) -> tuple[Inhibition, ...]:
+def _inhibit_on_device(*rules: str) -> tuple[Inhibition, ...]:
     return tuple(Inhibition(rule=name, equal=("device",)) for name in rules)
 
 
 RULES = (
     Rule(
         name="DeviceFailed",
-        condition=_is("failed", "The device is out of service"),
+        condition=_match_state("failed", "The device is out of service"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -34,12 +34,12 @@ RULES = (
         command="dwctl device show {device}",
         mitigation="Remount the disk, or retire the device and install a new disk.",
         runbook="docs/how-to/disks.md#replace-a-disk",
-        inhibits=_of_the_device("DeviceErrors", "DeviceFilling", "DeviceFullSoon", "DeviceSlow"),
+        inhibits=_inhibit_on_device("DeviceErrors", "DeviceFilling", "DeviceFullSoon", "DeviceSlow"),
         group_by=(NODE,),
     ),
     Rule(
         name="DeviceReadOnly",
-        condition=_is("read_only", "The file system rejects writes"),
+        condition=_match_state("read_only", "The file system rejects writes"),
         severity=Severity.WARNING,
         for_seconds=30,
         clear_seconds=MINUTE,
@@ -52,12 +52,12 @@ RULES = (
         command="dwctl device show {device}",
         mitigation="Wait for the data to move, then check the file system or replace the disk.",
         runbook="docs/how-to/disks.md#replace-a-disk",
-        inhibits=_of_the_device("DeviceErrors", "DeviceFilling", "DeviceFullSoon"),
+        inhibits=_inhibit_on_device("DeviceErrors", "DeviceFilling", "DeviceFullSoon"),
         group_by=(NODE,),
     ),
     Rule(
         name="DeviceHung",
-        condition=_is("hung", "The disk is not responding"),
+        condition=_match_state("hung", "The disk is not responding"),
         severity=Severity.WARNING,
         for_seconds=2 * MINUTE,
         clear_seconds=2 * MINUTE,
@@ -68,7 +68,7 @@ RULES = (
         command="dwctl device show {device}",
         mitigation="Reset or replace the disk. Retire the device if it does not recover.",
         runbook="docs/how-to/disks.md#replace-a-disk",
-        inhibits=_of_the_device("DeviceSlow"),
+        inhibits=_inhibit_on_device("DeviceSlow"),
         group_by=(NODE,),
     ),
     Rule(
@@ -102,7 +102,7 @@ RULES = (
     ),
     Rule(
         name="DeviceFull",
-        condition=_is("full", "The device is out of space and rejects writes"),
+        condition=_match_state("full", "The device is out of space and rejects writes"),
         severity=Severity.CRITICAL,
         for_seconds=30,
         clear_seconds=5 * MINUTE,
@@ -113,7 +113,7 @@ RULES = (
         command="dwctl device list",
         mitigation="Add disks, delete objects, or remove other files from the file system.",
         runbook="docs/how-to/disks.md#add-a-disk",
-        inhibits=_of_the_device("DeviceFilling", "DeviceFullSoon"),
+        inhibits=_inhibit_on_device("DeviceFilling", "DeviceFullSoon"),
     ),
     Rule(
         name="DeviceFilling",

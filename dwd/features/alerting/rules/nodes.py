@@ -10,7 +10,7 @@ from dwd.runtime.observability.query import NODE, Combine, Query, Read
 _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
 _IN_SERVICE = Threshold(flag("dwd.cluster.member.maintenance", MEMBER, of_leader=True), Is.BELOW, 1)
 _LOOP_LAG = Query(metric="dwd.runtime.loop.lag", read=Read.QUANTILE, window_seconds=5 * MINUTE, by=(NODE,))
-_OF_THE_NODE = (
+_INHIBITED_ON_SAME_NODE = (
     "ChildProcessSlow",
     "ClockOff",
     "DeviceErrors",
@@ -29,7 +29,7 @@ _OF_THE_NODE = (
     "NodeFull",
     "WorkerFailing",
 )
-_FOLLOW_FROM_IT = ("DeviceSlow", "FollowerLagging", "QuorumAtRisk")
+_INHIBITED_CLUSTER_WIDE = ("DeviceSlow", "FollowerLagging", "QuorumAtRisk")
 
 RULES = (
     Rule(
@@ -49,8 +49,8 @@ RULES = (
         mitigation="Restart the daemon. If the machine is permanently lost, replace the node.",
         runbook="docs/how-to/nodes.md#replace-a-dead-node",
         inhibits=(
-            *(Inhibition(rule=name, equal=(NODE,)) for name in _OF_THE_NODE),
-            *(Inhibition(rule=name) for name in _FOLLOW_FROM_IT),
+            *(Inhibition(rule=name, equal=(NODE,)) for name in _INHIBITED_ON_SAME_NODE),
+            *(Inhibition(rule=name) for name in _INHIBITED_CLUSTER_WIDE),
         ),
     ),
     Rule(

@@ -1,4 +1,4 @@
-"""Rules about other regions, and about what else is sent away."""
+"""Rules about other regions, replication and bucket notifications."""
 
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit

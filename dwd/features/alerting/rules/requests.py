@@ -1,4 +1,4 @@
-"""Rules about what clients send, and what they get."""
+"""Rules about client traffic, errors and latency."""
 
 from dwd.features.alerting.core.conditions.anomaly import Anomaly
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio

@@ -1,4 +1,4 @@
-"""Short ways to write the signals of the table, and the signals that several rules share."""
+"""Helpers that build the rules' signals, and the signals that several rules share."""
 
 from __future__ import annotations
 
@@ -18,27 +18,27 @@ def level(
     of_leader: bool = False,
     **where: str,
 ) -> Signal:
-    """Returns the signal of where a gauge stands."""
-    query = Query(metric=metric, by=by, combine=combine, where=_matchers(where))
+    """Returns a signal for a gauge's current value."""
+    query = Query(metric=metric, by=by, combine=combine, where=_make_matchers(where))
     return Signal(query=query, unit=unit, of_leader=of_leader)
 
 
 def flag(metric: str, *by: str, combine: Combine = Combine.MAX, of_leader: bool = False, **where: str) -> Signal:
     """Returns the signal of a gauge that is 1 or 0."""
-    query = Query(metric=metric, by=by, combine=combine, where=_matchers(where))
+    query = Query(metric=metric, by=by, combine=combine, where=_make_matchers(where))
     return Signal(query=query, unit=Unit.FLAG, of_leader=of_leader)
 
 
 def gain(metric: str, *by: str, seconds: int, combine: Combine = Combine.SUM, **where: str) -> Signal:
-    """Returns the signal of what a counter gained in so many seconds."""
+    """Returns a signal for a counter's increase over the last `seconds`."""
     query = Query(
-        metric=metric, read=Read.INCREASE, window_seconds=seconds, by=by, combine=combine, where=_matchers(where)
+        metric=metric, read=Read.INCREASE, window_seconds=seconds, by=by, combine=combine, where=_make_matchers(where)
     )
     return Signal(query=query)
 
 
-def _matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
-    """A value with a bar in it names several."""
+def _make_matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
+    """Returns a matcher for each label. A value that contains "|" matches any of its alternatives."""
     return tuple(Matcher(name, value, Match.PATTERN if "|" in value else Match.EQUAL) for name, value in where.items())
 
 

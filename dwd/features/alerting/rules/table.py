@@ -1,4 +1,4 @@
-"""All rules, by what they are about."""
+"""Collects all alert rules, grouped by topic."""
 
 from __future__ import annotations
 

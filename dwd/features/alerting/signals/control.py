@@ -1,4 +1,4 @@
-"""What the leader of control reports of the whole cluster. It reads only its own copy of control."""
+"""Computes the cluster-wide gauges that the control group's leader reports from its local replica."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def of_members(topology: Topology, now_ms: int) -> Values:
 
 
 def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
-    """An operator whose certificate ended long ago is not missed, as in `dwctl status`."""
+    """Yields whether each operator's renewal is overdue. Like `dwctl status`, it ignores long-expired certificates."""
     for row in rows:
         recent = now_ms - row.expires_unix_ms < WARN.total_seconds() * 1000
         yield (
@@ -53,11 +53,11 @@ def of_operators(rows: Iterable[OperatorRow], now_ms: int) -> Values:
 @frozen
 class SavedStalls:
     since: dict[str, int]
-    """Unix milliseconds, by job and by the progress at which it stands."""
+    """When each stall began, in Unix milliseconds, keyed by the job and its progress."""
 
 
 class Stalls:
-    """Times how long each job has stood still. A row does not say that, for every renewed lease changes its time.
+    """Measures how long each job has made no progress. A job's timestamp cannot tell, because lease renewals update it.
 
     `waiting` names the kinds of jobs that wait by design. Those count only while they are paused or failing.
     """
@@ -71,34 +71,34 @@ class Stalls:
         before, self._since = self._since | self._saved(), {}
         for row in live:
             since_ms = now_ms
-            if place := self._find_place(row, before):
-                since_ms = self._since[place] = before.get(place, stamp_ms(row.updated))
+            if key := self._make_progress_key(row, before):
+                since_ms = self._since[key] = before.get(key, stamp_ms(row.updated))
             yield gauges.JOB_STALLED, max(0, now_ms - since_ms) / 1000, {"job_id": job_name(row.job), "kind": row.kind}
 
     async def save(self, now_ms: int) -> None:
-        """Leaves the long stalls in control for the next leader. Raises what proposing raises."""
-        long = {place: since for place, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
-        if long != self._saved() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
-            await self._records.put("all", SavedStalls(since=long))
+        """Stores the long stalls in the control group for the next leader. Raises whatever a proposal raises."""
+        long_stalls = {key: since for key, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
+        if long_stalls != self._saved() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
+            await self._records.put("all", SavedStalls(since=long_stalls))
 
-    def _find_place(self, row: JobRow, stalled: Collection[str]) -> str:
-        """Returns a text that changes with the job's progress, or nothing while it waits by design.
+    def _make_progress_key(self, row: JobRow, stalled: Collection[str]) -> str:
+        """Returns a key that changes with the job's progress, or an empty string while the job waits by design.
 
-        Each attempt clears the last failure from the row, so a place that is `stalled` stays so.
+        Each attempt clears the last failure from the row, so a key that is in `stalled` stays stalled.
         """
         paused = row.state is JobState.PAUSED
-        place = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
+        key = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"
         if paused or row.kind not in self._waiting:
-            return place
+            return key
         if row.kind == "authority.rotate":
-            return place if row.step != _GRACE_STEP or is_retrying(row.blocker) else ""
+            return key if row.step != _GRACE_STEP or is_retrying(row.blocker) else ""
         if row.kind == "bucket.mirror":
             with suppress(ValueError, KeyError, TypeError):  # the job fails on a cursor that cannot be read
                 status = decode_status(row.cursor)
                 last_sync = f"{row.job} in sync at {status.in_step_ms}"
                 if status.tally.failed or last_sync in stalled:
                     return last_sync
-        return place if is_retrying(row.blocker) or place in stalled else ""
+        return key if is_retrying(row.blocker) or key in stalled else ""
 
     def _saved(self) -> dict[str, int]:
-        return next((kept.value.since for kept in self._records.known(self._meta.view)), {})
+        return next((record.value.since for record in self._records.known(self._meta.view)), {})

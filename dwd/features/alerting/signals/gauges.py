@@ -1,4 +1,4 @@
-"""Declares the gauges of the cluster's state. Each is 0 while all is well, so a series that ends means something."""
+"""Declares the cluster state gauges. Each reports 0 while healthy, so a missing series indicates a problem."""
 
 from collections.abc import Iterator, Mapping
 

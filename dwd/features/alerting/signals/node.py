@@ -1,4 +1,4 @@
-"""What every node reports of itself. All of it comes from memory, so no group that hibernates is woken."""
+"""Computes the gauges that each node reports about itself. They come from memory, so no hibernating group wakes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ GROUPS_IN_A_PIECE = 100
 
 
 def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: int = 0) -> Work[Values]:
-    """`uncounted` is the number of shards led here whose blocks have not been counted.
+    """Computes the Raft group gauges. `uncounted` is the number of shards led here that have no block count.
 
     `dead` is the number of shards without a living replica, which control's leader reports in their place.
     """
@@ -52,15 +52,15 @@ def of_groups(host: HostView, down: Collection[NodeId], uncounted: int, dead: in
 def of_devices(reports: Iterable[DeviceReport]) -> Values:
     for report in reports:
         state, _ = state_of(report)
-        for one in DEVICE_STATES:
-            yield gauges.DEVICE_STATE, state == one, {"device": hex_id(report.device), "state": one}
+        for candidate in DEVICE_STATES:
+            yield gauges.DEVICE_STATE, state == candidate, {"device": hex_id(report.device), "state": candidate}
 
 
 def of_blocks(walker: Walker) -> Values:
-    found = walker.counting()
-    yield gauges.BLOCKS_SHORT, found.degraded, {"state": "degraded"}
-    yield gauges.BLOCKS_SHORT, len(found.exposed), {"state": "exposed"}
-    yield gauges.BLOCKS_SHORT, found.unreadable, {"state": "unreadable"}
+    counts = walker.counting()
+    yield gauges.BLOCKS_SHORT, counts.degraded, {"state": "degraded"}
+    yield gauges.BLOCKS_SHORT, len(counts.exposed), {"state": "exposed"}
+    yield gauges.BLOCKS_SHORT, counts.unreadable, {"state": "unreadable"}
     yield gauges.BLOCKS_UNDERPROTECTED, walker.summarize_protection().underprotected_blocks, {}
 
 
@@ -70,7 +70,7 @@ def of_certificate(life: Life, now_ms: int) -> Values:
 
 
 def of_workers(workers: Iterable[WorkerStatus], once_paused: set[str]) -> Values:
-    """Leaves out the workers that were never in trouble, which are nearly all. Adds to `once_paused`."""
+    """Yields gauges for the few workers that have ever failed or been paused. Updates `once_paused`."""
     for worker in workers:
         paused = worker.state is WorkerState.PAUSED
         if paused:
@@ -82,7 +82,7 @@ def of_workers(workers: Iterable[WorkerStatus], once_paused: set[str]) -> Values
 
 
 def _is_broken(host: HostView, group: GroupId) -> bool:
-    """A witness serves nothing either, and a replica may have been dropped since the groups were listed."""
+    """Returns whether a replica has failed or is quarantined. A witness or a just-dropped replica is not broken."""
     try:
         status = host.status(group)
     except NotFound:

@@ -1,4 +1,4 @@
-"""The worker that feeds the gauges of the cluster's state. Scrapes and queries read what it saw last."""
+"""The worker that updates the cluster state gauges. Scrapes and queries read its last sample."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ SILENT_SECONDS = 60.0
 QUIET_SECONDS = 30.0
 """On a quiet node only the devices can change unannounced. The other gauges are refreshed this often."""
 STALE_SECONDS = 60.0
-"""What is older is not reported: a worker that was paused must not go on saying that all is well."""
+"""Older samples are not reported, so that a paused worker does not keep reporting good health."""
 
 
 class StateWatch:
-    """Implements `Worker`. Wake it when control changes, so that a node's death shows at once."""
+    """Samples the cluster's state. Wake it when the control group changes, so that a dead node shows at once."""
 
     name = "alerts.signals"
     idle_seconds = 5.0
@@ -44,22 +44,22 @@ class StateWatch:
         self._unsure_since: float | None = None
         self._once_paused: set[str] = set()
         self._seen: Mapping[Gauge, list[tuple[float, Mapping[str, Label]]]] = {}
-        self._seen_at = 0.0
+        self._sampled_at = 0.0
         self._quiet_period: object | None = None
         self._device_states: object = None
 
     @contextmanager
     def exported(self) -> Iterator[None]:
-        """Feeds the gauges meanwhile."""
+        """Exports the gauges during the block."""
         with ExitStack() as stack:
             for instrument in (*gauges.OF_THE_LEADER, *gauges.OF_EACH_NODE):
                 stack.callback(instrument.watch(partial(self._reading, instrument)))
             yield
 
     async def work(self) -> Progress:
-        context, seen = self._context, defaultdict(list)
+        context, samples = self._context, defaultdict(list)
         devices = list(node.of_devices(await context.blocks.devices(recount=False)))
-        period, is_recent = context.workers.quiet.period, context.clock.monotonic() - self._seen_at < QUIET_SECONDS
+        period, is_recent = context.workers.quiet.period, context.clock.monotonic() - self._sampled_at < QUIET_SECONDS
         if is_recent and devices == self._device_states and period is not None and period is self._quiet_period:
             return Progress.IDLE
         self._quiet_period, self._device_states = period, devices
@@ -67,8 +67,8 @@ class StateWatch:
         down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN} if topology else set()
         groups = await in_turns(node.of_groups(context.host, down, len(walker.uncounted()), self._dead_shards))
         for instrument, value, labels in (*groups, *devices, *self._others(topology)):
-            seen[instrument].append((float(value), labels))
-        self._seen, self._seen_at = dict(seen), context.clock.monotonic()
+            samples[instrument].append((float(value), labels))
+        self._seen, self._sampled_at = dict(samples), context.clock.monotonic()
         if topology is not None and context.host.leads(CONTROL_GROUP):  # last, so that no gauge waits for others
             await self._find_dead_shards(topology, down)
             with suppress(DwError, TimeoutError):  # the next round tries again
@@ -79,8 +79,8 @@ class StateWatch:
         return Progress.IDLE
 
     async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
-        """Asks the living nodes once for each set of dead ones, and again for as long as a shard is missing."""
-        shards = frozenset(one.group for one in topology.shard_map.ranges if down)
+        """Counts shards without a live replica. It asks again only if the down nodes change or a shard is missing."""
+        shards = frozenset(shard.group for shard in topology.shard_map.ranges if down)
         elsewhere = shards.difference(self._context.host.groups())
         if self._dead_shards or self._asked_about != (elsewhere, down):
             living = [row.node for row in topology.nodes if row.node not in down]
@@ -107,6 +107,6 @@ class StateWatch:
 
     def _reading(self, instrument: Gauge) -> Reading:
         deposed = instrument in gauges.OF_THE_LEADER and not self._context.host.leads(CONTROL_GROUP)
-        if deposed or self._context.clock.monotonic() - self._seen_at > STALE_SECONDS:
+        if deposed or self._context.clock.monotonic() - self._sampled_at > STALE_SECONDS:
             return ()
         return self._seen.get(instrument, ())

@@ -29,7 +29,7 @@ RETRIES_MAX = 120
 
 
 class Executor:
-    """Its errors name the entry, and have the entry's path as JSON in the field `path`."""
+    """Runs a plan. Its errors name the failing entry, whose path is also in the field `path` as JSON."""
 
     def __init__(self, context: FeatureContext, peer: Peer) -> None:
         self._context, self._peer, self._origin = context, peer, served()
@@ -48,7 +48,7 @@ class Executor:
                         await self._context.middleware.check_again(prepared.request)
 
     async def run(self, plan: Plan) -> None:
-        """Stops at the first call that fails."""
+        """Makes the plan's calls in order, and stops at the first that fails."""
         for done, (path, call) in enumerate(plan.calls):
             with _name_entry(path, f"{done} of {len(plan.calls)} steps are done; applying again makes the rest"):
                 if warning := getattr(await self._call_when_admitted(call), "region_warning", ""):
@@ -58,7 +58,7 @@ class Executor:
                     await self._await_profile(call)
 
     async def _call_when_admitted(self, call: Call) -> object:
-        """A large file can exceed the caller's rate limit."""
+        """Makes the call, and retries on Busy, because a large file can exceed the caller's rate limit."""
         for _ in range(RETRIES_MAX):
             try:
                 return await self._invoker.unary(self._prepare(call))
@@ -69,7 +69,7 @@ class Executor:
         return await self._invoker.unary(self._prepare(call))
 
     async def _await_profile(self, call: Call) -> None:
-        """The job stores the profile first, and then converts the data in the background."""
+        """Waits until the job has stored the bucket's new profile. It converts the data afterward."""
         arguments = call.fields["arguments"]
         for _ in range(RETRIES_MAX):
             row = self._context.meta.view.bucket(arguments["bucket"])
