@@ -25,7 +25,7 @@ class EntryFormat:
         ]
 
     def parse(self, value: Any, current: Any) -> Any:
-        """Raises InvalidField and pydantic's ValidationError."""
+        """Validates a JSON value as an entry. Raises InvalidField or pydantic's ValidationError."""
         if self._fields and isinstance(value, dict | None):
             value = {key: self._unwrap_secret(key, item, current) for key, item in (value or {}).items()}
         return self.adapter.validate_python(value)
@@ -77,7 +77,10 @@ find_format = cache(EntryFormat)
 
 
 def _name_variable(section: str, name: str, key: str) -> str:
-    """Names such as a-b and a.b must not share a variable. DWD_ is avoided, because it configures a daemon."""
+    """Returns the name of the environment variable for a secret.
+
+    Names such as a-b and a.b must not share a variable. The prefix DWD_ is avoided, because it configures a daemon.
+    """
     is_plain = re.fullmatch("[A-Z0-9]+" if section == "keys" else "[a-z0-9-]+", name)
     suffix = "" if is_plain else f"_{sha256(name.encode()).hexdigest()[:6]}"
     return re.sub("[^A-Z0-9]", "_", f"{section}_{name}{suffix}_{key}".upper())

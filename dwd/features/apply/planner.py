@@ -48,7 +48,7 @@ class Plan:
 
 
 class Planner:
-    """Serves one request. Its methods raise PermissionDenied and Unavailable."""
+    """Plans or exports for one request. Its methods raise PermissionDenied and Unavailable."""
 
     def __init__(self, handlers: Mapping[str, Handler[Any]], role: Role, *, prune: bool = False) -> None:
         self._handlers, self._role, self._prune = handlers, role, prune
@@ -114,24 +114,29 @@ class Planner:
         await self._add_calls(section, calls)
 
     def _keep_omitted(self, label: str, wanted: Any, current: Any) -> Any:
-        """A model lists in `removed_by_prune` the fields that others may manage, such as a bucket's policy."""
+        """Keeps the current values of omitted fields, unless pruning.
+
+        This applies to a model's `removed_by_prune`: fields that others may manage, such as a bucket's policy.
+        """
         keys = () if self._prune else getattr(wanted, "removed_by_prune", ())
-        kept = {key: value for key in keys if key not in wanted.model_fields_set and (value := getattr(current, key))}
-        if not kept:
+        preserved = {
+            key: value for key in keys if key not in wanted.model_fields_set and (value := getattr(current, key))
+        }
+        if not preserved:
             return wanted
-        self._plan.notes.append(f"{label} keeps what the file omits, unless you pass --prune: {', '.join(kept)}")
-        return wanted.model_copy(update=kept)
+        self._plan.notes.append(f"{label} keeps what the file omits, unless you pass --prune: {', '.join(preserved)}")
+        return wanted.model_copy(update=preserved)
 
     async def _drop_forbidden_secrets(self, section: str, name: str, wanted: Any, current: Any) -> Any:
-        """A comparison would confirm a guess, so it is made only for a role that could replace the secret."""
+        """Ignores the file's secrets unless the caller may replace them, because a comparison would confirm a guess."""
         handler = self._handlers[section]
         keys = [key for key in find_format(handler.model).secrets if getattr(wanted, key) is not None]
         if not keys or self._role is Role.ADMIN:
             return wanted
-        other = current.model_copy(update=dict.fromkeys(keys, SecretStr(secrets.token_hex(16))))
+        with_random_secrets = current.model_copy(update=dict.fromkeys(keys, SecretStr(secrets.token_hex(16))))
         given = current.model_copy(update={key: getattr(wanted, key) for key in keys})
         try:
-            calls = await handler.plan_put(name, given, other)
+            calls = await handler.plan_put(name, given, with_random_secrets)
         except InvalidArgument:
             calls = []
         if calls and all(self._role in METHODS[PREFIX + call.method].roles for call in calls):

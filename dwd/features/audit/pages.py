@@ -1,6 +1,6 @@
-"""The audit trail: how it is kept, its records, and their exports and proofs.
+"""Console pages for the audit log's status, records, exports and proofs.
 
-Records are read for each viewer and never live, because every reading of the trail is recorded in it.
+Records are read separately for each viewer and never refreshed live, because every read is itself audited.
 """
 
 from __future__ import annotations
@@ -21,35 +21,35 @@ TEXTS = ("user", "bucket", "action", "address", "request_id", "kind", "outcome")
 FILTERS = ("since", "until", *TEXTS)
 
 
-def _filter(view: View) -> dict[str, object]:
+def _parse_filter(view: View) -> dict[str, object]:
     given, now = view.arguments, view.clock.unix_ms()
     times = {f"{name}_unix_ms": parse_time(given[name], now) for name in ("since", "until") if given[name]}
     return {**times, **{name: given[name] for name in TEXTS}}
 
 
-async def _status(view: View) -> Values:
+async def _load_status(view: View) -> Values:
     return {"found": await view.look("Audit/GetAuditStatus")}
 
 
-async def _records(view: View) -> Values:
+async def _load_records(view: View) -> Values:
     if not view.may("Audit/QueryAudit"):
         return {"found": None}
-    cursor, kept = view.arguments.number("cursor"), {name: view.arguments[name] for name in FILTERS}
-    found = await view.call("Audit/QueryAudit", filter=_filter(view), newest_first=True, cursor=cursor, limit=ROWS)
+    cursor, filters = view.arguments.number("cursor"), {name: view.arguments[name] for name in FILTERS}
+    page = await view.call("Audit/QueryAudit", filter=_parse_filter(view), newest_first=True, cursor=cursor, limit=ROWS)
     return {
-        "found": found,
-        "kept": kept,
-        "first": with_query(view.path, **kept) if cursor else "",
-        "later": with_query(view.path, **kept, cursor=found.cursor) if found.cursor else "",
+        "found": page,
+        "kept": filters,
+        "first": with_query(view.path, **filters) if cursor else "",
+        "later": with_query(view.path, **filters, cursor=page.cursor) if page.cursor else "",
     }
 
 
-async def _record(view: View) -> Values:
+async def _load_record(view: View) -> Values:
     sequence = view.arguments.number("record")
-    found = await view.call("Audit/QueryAudit", cursor=sequence, limit=1)
-    if not found.records or found.records[0].sequence != sequence:
+    page = await view.call("Audit/QueryAudit", cursor=sequence, limit=1)
+    if not page.records or page.records[0].sequence != sequence:
         raise NotFound("audit.no_such_record", f"audit record {sequence} not found")
-    return {"one": found.records[0]}
+    return {"one": page.records[0]}
 
 
 async def _export(transfer: Transfer) -> Reply:
@@ -59,7 +59,7 @@ async def _export(transfer: Transfer) -> Reply:
 
     async def chunks() -> AsyncGenerator[Buffer, None]:
         nonlocal name
-        async with aclosing(view.stream("Audit/ExportAudit", filter=_filter(view), format=form)) as pieces:
+        async with aclosing(view.stream("Audit/ExportAudit", filter=_parse_filter(view), format=form)) as pieces:
             async for piece in pieces:
                 if piece.stale:
                     name = f"audit-may-lack-newer-records.{form}"
@@ -72,10 +72,10 @@ async def _export(transfer: Transfer) -> Reply:
     return Reply(headers=attachment(name), ahead=[first], stream=stream)
 
 
-async def _proof(transfer: Transfer) -> Reply:
+async def _download_proof(transfer: Transfer) -> Reply:
     sequence = transfer.view.arguments.number("record")
-    found = await transfer.view.call("Audit/ProveRecord", sequence=sequence)
-    return Reply(headers=attachment(f"proof-{sequence}.jsonl"), body=found.proof.encode())
+    reply = await transfer.view.call("Audit/ProveRecord", sequence=sequence)
+    return Reply(headers=attachment(f"proof-{sequence}.jsonl"), body=reply.proof.encode())
 
 
 PAGES = (
@@ -86,8 +86,8 @@ PAGES = (
         section=Section.OPERATE,
         rank=1,
         query=(*FILTERS, "cursor"),
-        load=_records,
-        parts=(Part(name="status", load=_status, seconds=None),),
+        load=_load_records,
+        parts=(Part(name="status", load=_load_status, seconds=None),),
         transfers=(TransferRoute(method="GET", path="/ui/audit/export", handle=_export, query=(*FILTERS, "format")),),
         files=("pages.css",),
     ),
@@ -95,8 +95,8 @@ PAGES = (
         path="/ui/audit/records/{record}",
         title="Record {record}",
         template="audit_record.html",
-        load=_record,
-        transfers=(TransferRoute(method="GET", path="/ui/audit/records/{record}/proof", handle=_proof),),
+        load=_load_record,
+        transfers=(TransferRoute(method="GET", path="/ui/audit/records/{record}/proof", handle=_download_proof),),
         files=("pages.css",),
     ),
 )

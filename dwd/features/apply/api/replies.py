@@ -14,7 +14,10 @@ _FRAMING_BYTES = 4
 
 
 def describe_plan(plan: Plan) -> pb.ClusterFilePlan:
-    """Lists every change. New entries lose their values first, since the file shows them. Raises InvalidArgument."""
+    """Returns a reply that lists every change. Raises InvalidArgument if there are too many.
+
+    If space runs out, the values of new entries are omitted first, because the file shows them.
+    """
     reply, digest = pb.ClusterFilePlan(unchanged=plan.unchanged, notes=shorten_notes(plan.notes)), sha256()
     for problem in plan.problems[:PROBLEMS_MAX]:
         reply.problems.add(path=problem.path, message=problem.message, hint=problem.hint)
@@ -37,6 +40,6 @@ def describe_plan(plan: Plan) -> pb.ClusterFilePlan:
 
 
 def shorten_notes(notes: list[str]) -> list[str]:
-    """Keeps the last ones, because warnings follow the notes about omitted fields."""
+    """Returns the last NOTES_MAX notes, because warnings come after the notes about omitted fields."""
     excess = len(notes) - NOTES_MAX
     return [f"{excess:,} earlier notes are not shown", *notes[excess:]] if excess > 0 else notes

@@ -20,7 +20,7 @@ CREATE = "Admin/CreateBucket"
 
 
 def build_policy(entry: Bucket) -> Policy:
-    """Raises InvalidArgument."""
+    """Returns the entry's placement policy. Raises InvalidArgument."""
     return parse_policy(
         profile=entry.profile or "", tier=entry.tier, criticality=entry.criticality, allow_fallback=entry.allow_fallback
     )
@@ -39,7 +39,7 @@ def list_job_arguments(bucket: str, policy: Policy) -> dict[str, str]:
 
 
 class BucketChange:
-    """Both entries are normalized."""
+    """The difference between a bucket's current and wanted entries. Both must be normalized."""
 
     def __init__(self, name: str, wanted: Bucket, current: Bucket | None) -> None:
         self.name, self.wanted, self.current, self.is_new = name, wanted, current or Bucket(), current is None
@@ -51,7 +51,7 @@ class BucketChange:
         return self.is_new or self.current.blocks(setting)
 
     def list_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
-        """The flags say that a changed policy or ACL is public."""
+        """Yields the calls that make the change. The flags say that a changed policy or ACL is public."""
         wanted = self.wanted
         at_rest = {
             "name": self.name,
@@ -72,7 +72,7 @@ class BucketChange:
             yield Call("Jobs/StartJob", {"kind": "bucket.profile", "arguments": arguments})
 
     def _change_documents(self) -> Iterator[Call]:
-        """Lifecycle rules never delete without the versioning that either entry has."""
+        """Yields the document calls. Versioning is enabled before lifecycle rules change, and suspended only after."""
         wanted = self.wanted
         if self.differs("versioning") and wanted.versioning == "enabled":
             yield self._put_document("versioning", format_versioning(wanted.versioning))
@@ -121,7 +121,10 @@ class BucketChange:
             yield Call("Conflicts/SetConflictStrategy", {"bucket": self.name, **conflicts})
 
     def _change_access(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
-        """While a public policy or ACL is stored, the block admits it but keeps it from taking effect."""
+        """Yields the calls for ownership, the ACL, the policy and the public access block.
+
+        An interim block lets a public policy or ACL be stored without taking effect.
+        """
         wanted, lifted, added = self.wanted, set(), set()
         for is_public, refuses, disables in (
             (public_policy, "block_public_policy", "restrict_public_buckets"),

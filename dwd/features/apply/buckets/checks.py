@@ -44,7 +44,10 @@ def check_storage(context: AdminContext, change: BucketChange) -> None:
 def check_access(
     context: AdminContext, change: BucketChange, *, public_policy: bool, public_acl: bool, states_block: bool
 ) -> list[str]:
-    """Returns warnings. A block can be set after a public policy or ACL, so an entry may state both, as exports do."""
+    """Validates the access settings, and returns warnings.
+
+    A public access block can be set after a public policy or ACL, so an entry may have both, as exports do.
+    """
     warnings = []
     wanted, is_classic = change.wanted, CLASSIC_BUCKETS.of(context.meta.view.topology())
     if wanted.acl is not None and (

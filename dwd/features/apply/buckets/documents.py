@@ -34,7 +34,7 @@ _GROUPS = {group.value: group for group in Group}
 class Codec:
     kind: str
     encode: Callable[[Any], bytes]
-    """Raises InvalidArgument."""
+    """Converts a field's value to its stored document. Raises InvalidArgument."""
     decode: Callable[[bytes], Any]
 
 
@@ -47,7 +47,7 @@ def build_acl(grants: tuple[model.AclGrant, ...]) -> Acl:
 
 
 def encode_notifications(entry: model.Bucket) -> bytes:
-    """Raises InvalidArgument, which never quotes a path."""
+    """Returns the stored form of the notification rules. Raises InvalidArgument, which never quotes a path."""
     lines = [line.strip().partition("=/") for line in reveal(entry.notification_paths).splitlines() if line.strip()]
     paths = {rule_id: f"/{path}" for rule_id, separator, path in lines if separator}
     if len(paths) != len(lines) or any("/" in rule.remote for rule in entry.notifications or ()):
@@ -71,7 +71,7 @@ def encode_notifications(entry: model.Bucket) -> bytes:
 
 
 def decode_notifications(document: bytes) -> dict[str, Any]:
-    """Returns two fields, because the path of a webhook may be its secret."""
+    """Returns the rules and the webhook paths as separate fields, because a path may be a secret."""
     rules, paths = [], []
     for rule in stored_notifications.decode_rules(document):
         remote, slash, path = rule.webhook.partition("/")

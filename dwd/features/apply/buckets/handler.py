@@ -112,7 +112,7 @@ class BucketHandler(Handler[Bucket]):
         return list(change.list_calls(public_policy=public_policy, public_acl=public_acl))
 
     async def plan_removal(self, name: str, current: Bucket) -> list[Call]:
-        """DeleteBucket checks again that the bucket is empty, so a write after this plan is safe too."""
+        """Plans to delete an empty bucket. DeleteBucket checks again, so a write after this plan is safe too."""
         if current.replication.consistency is Consistency.STRONG:
             raise not_offered(name, "deleting the bucket")
         federation = self.view.federation()

@@ -15,7 +15,7 @@ from dwd.meta.core.control.buckets import COMPRESSION_LEVEL_MAX
 from dwd.objects.access.acl import Permission
 
 COMPRESSIONS = ("off", *(f"zstd:{level}" for level in range(1, COMPRESSION_LEVEL_MAX + 1)))
-"""The names by level."""
+"""The compression names, indexed by level."""
 Block = Literal["block_public_acls", "ignore_public_acls", "block_public_policy", "restrict_public_buckets"]
 BLOCKS = get_args(Block)
 
@@ -146,6 +146,6 @@ class Bucket(Entry):
     rules: ObjectRules | None = None
 
     def blocks(self, setting: str) -> bool:
-        """Takes one of `BLOCKS`."""
+        """Returns whether a public access setting, one of `BLOCKS`, is on."""
         value = self.block_public_access
         return setting in value if isinstance(value, tuple) else bool(value)

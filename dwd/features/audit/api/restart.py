@@ -25,7 +25,10 @@ POLL_SECONDS = 0.1
 
 
 async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> None:
-    """Returns once the note of the gap is under a signed root. Raises SafetyRefused, Conflict, Unavailable."""
+    """Starts a new audit log, and waits until a signed root covers the record of the gap.
+
+    Raises SafetyRefused, Conflict or Unavailable.
+    """
     restart = Restart(meta=context.meta, clock=context.clock)
     if (founded := await restart.founded()) is not None:
         await _require_lost(context)
@@ -71,7 +74,7 @@ async def _require_lost(context: FeatureContext) -> None:
 
 
 async def _has_replica(context: FeatureContext, node: NodeId) -> bool | None:
-    """Returns None for a node that does not answer."""
+    """Returns whether the node has an audit log replica, or None if it does not respond."""
     if node == context.node:
         report = context.recovery.report()
     else:

@@ -1,4 +1,4 @@
-"""The Audit service, with its messages and filters. The work stands in `dwd.features.audit.retention`."""
+"""The Audit service, with its messages and filters. `dwd.features.audit.retention` does the work."""
 
 from __future__ import annotations
 
@@ -62,39 +62,39 @@ OWN_ACTIONS = frozenset(
     }.items()
     for name in names.split()
 )
-"""The actions that are no operation of an API."""
+"""The audited actions that are not API operations."""
 
 
 class AuditServicer(audit_pb2_grpc.AuditServicer):
-    """One a node. Streams look at the caller's role again and again, so that they end when it is revoked."""
+    """Serves the audit log. Streams recheck the caller's role, so that they end when it is revoked."""
 
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._retention = context, retention_context(context)
         self._history, self._anchors = self._retention.history, anchors_of(context)
-        self._filters = AuditFilters(self._history, _audited_operations())
+        self._filters = AuditFilters(self._history, _list_audited_operations())
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
         query = await self._filters.checked(query_of(request.filter, newest_first=request.newest_first))
-        limit = min(_natural(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
+        limit = min(_require_non_negative(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
-        page = await self._history.query(query, cursor=_natural(request.cursor, "cursor"), limit=limit)
-        made = await in_turns(page_message(page))
-        made.newest, made.stale = head.last, stale
-        return made
+        page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
+        reply = await in_turns(page_message(page))
+        reply.newest, reply.stale = head.last, stale
+        return reply
 
     async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
         query = await self._filters.checked(query_of(request.filter))
-        cursor, peer = _natural(request.cursor, "cursor") or 1, peer_of(context)
+        cursor, peer = _require_non_negative(request.cursor, "cursor") or 1, peer_of(context)
         while True:
             _ = self._context.role_of(peer)
             newest = (await self._history.reader.head()).last
             if cursor > newest:
                 await asyncio.sleep(FOLLOW_SECONDS)
                 continue
-            made = await in_turns(page_message(await self._history.query(query, cursor=cursor)))
-            cursor = made.cursor or max(newest, made.records[-1].sequence if made.records else 0) + 1
-            made.cursor, made.newest = cursor, newest
-            yield made
+            reply = await in_turns(page_message(await self._history.query(query, cursor=cursor)))
+            cursor = reply.cursor or max(newest, reply.records[-1].sequence if reply.records else 0) + 1
+            reply.cursor, reply.newest = cursor, newest
+            yield reply
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
         form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
@@ -103,21 +103,23 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             async for piece in pieces:
                 _ = self._context.role_of(peer)
                 *earlier, last = range(0, len(piece.data) or 1, PAGE_BYTES_MAX)
-                for at in earlier:
-                    yield pb.AuditPiece(data=piece.data[at : at + PAGE_BYTES_MAX])
+                for offset in earlier:
+                    yield pb.AuditPiece(data=piece.data[offset : offset + PAGE_BYTES_MAX])
                 yield pb.AuditPiece(
                     data=piece.data[last:], records=piece.records, done=piece.done, total=piece.total, stale=piece.stale
                 )
 
     async def ProveRecord(self, request: pb.ProveRecordRequest, context: Context) -> pb.RecordProof:
-        return pb.RecordProof(proof=(await prove(self._history, _natural(request.sequence, "sequence"))).decode())
+        return pb.RecordProof(
+            proof=(await prove(self._history, _require_non_negative(request.sequence, "sequence"))).decode()
+        )
 
     async def GetAuditStatus(self, request: pb.GetAuditStatusRequest, context: Context) -> pb.AuditStatus:
-        return await self._status(self._retention.archive.state())
+        return await self._build_status(self._retention.archive.state())
 
     async def SealAudit(self, request: pb.SealAuditRequest, context: Context) -> pb.SealAuditReply:
         reader = self._history.reader
-        if not _natural(request.through, "through"):
+        if not _require_non_negative(request.through, "through"):
             await reader.root_now()
         rooted = (await reader.head(fresh=True)).rooted
         through = min(request.through or rooted, rooted)
@@ -128,19 +130,19 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX)
         state = await self._retention.archive.set_hold(reason)
         self._context.workers.wake(self._retention.archiver.name)
-        return await self._status(state)
+        return await self._build_status(state)
 
     async def RotateAuditKey(self, request: pb.RotateAuditKeyRequest, context: Context) -> pb.AuditStatus:
         reader = self._history.reader
         await reader.rotate_key()
         changed("public_key", reader.former_keys()[-1].public.hex(), (await reader.public_key()).hex())
-        return await self._status(self._retention.archive.state())
+        return await self._build_status(self._retention.archive.state())
 
     async def RestartAudit(self, request: pb.RestartAuditRequest, context: Context) -> pb.AuditStatus:
         reason = kept_remark(request.reason, "audit.reason", most=REASON_CHARACTERS_MAX, required=True)
         await restart_audit_log(self._context, reason, str(peer_of(context)))
         self._context.workers.wake(self._retention.archiver.name)
-        return await self._status(self._retention.archive.state())
+        return await self._build_status(self._retention.archive.state())
 
     async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
         kind = parse_choice(AnchorKind, request.kind, "anchor kind", "audit.word")
@@ -152,22 +154,22 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return pb.RemoveAnchorReply()
 
     async def ReadAnchors(self, request: pb.ReadAnchorsRequest, context: Context) -> AsyncIterator[pb.AnchoredRoots]:
-        for kept in await self._anchors.rows():
-            made = pb.AnchoredRoots(anchor=kept.name)
+        for anchor in await self._anchors.rows():
+            reply = pb.AnchoredRoots(anchor=anchor.name)
             try:
-                async with aclosing(self._anchors.held(kept)) as held:
-                    async for number, digest in held:
-                        made.roots.append(f"{number}-{digest.hex()}")
-                        if len(made.roots) == ROOTS_A_MESSAGE:
-                            yield made
-                            made = pb.AnchoredRoots(anchor=kept.name)
+                async with aclosing(self._anchors.held(anchor)) as roots:
+                    async for number, digest in roots:
+                        reply.roots.append(f"{number}-{digest.hex()}")
+                        if len(reply.roots) == ROOTS_A_MESSAGE:
+                            yield reply
+                            reply = pb.AnchoredRoots(anchor=anchor.name)
             except InvariantViolation:
                 raise
             except DwError as error:
-                made.error = error.message
-            yield made
+                reply.error = error.message
+            yield reply
 
-    async def _status(self, state: ArchiveState) -> pb.AuditStatus:
+    async def _build_status(self, state: ArchiveState) -> pb.AuditStatus:
         (head, stale), years = await self._history.head(), self._retention.archive.years()
         short = shortages(self._context.meta, self._context.clock)
         return pb.AuditStatus(
@@ -181,28 +183,28 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             retention_years=years,
             hold=state.hold,
             relocking=bool(state.bucket) and (state.relock_after is not None or state.years < years),
-            anchors=(anchor_message(kept.name, kept.value) for kept in self._anchors.known()),
+            anchors=(anchor_message(anchor.name, anchor.value) for anchor in self._anchors.known()),
             stale=stale,
             former_keys=(
-                pb.FormerAuditKey(public_key=one.public.hex(), retired_unix_ms=one.retired_ms)
-                for one in self._history.reader.former_keys()
+                pb.FormerAuditKey(public_key=key.public.hex(), retired_unix_ms=key.retired_ms)
+                for key in self._history.reader.former_keys()
             ),
-            shortages=(f"on {name}, {one.reason}" for name, one in short.items()),
+            shortages=(f"on {name}, {shortage.reason}" for name, shortage in short.items()),
         )
 
 
-def _natural(number: int, name: str) -> int:
+def _require_non_negative(number: int, name: str) -> int:
     if number < 0:
         raise InvalidArgument("audit.negative", f"the {name} cannot be negative", hint="specify 0 or more")
     return number
 
 
-def _audited_operations() -> list[str]:
-    return [*(f"s3:{one.value}" for one in Operation), *(f"rest:{one.operation.name}" for one in ENDPOINTS)]
+def _list_audited_operations() -> list[str]:
+    return [*(f"s3:{entry.value}" for entry in Operation), *(f"rest:{entry.operation.name}" for entry in ENDPOINTS)]
 
 
 def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
-    """Raises InvalidArgument. A mistyped word must not look as if nothing had happened."""
+    """Converts a filter to a query. Raises InvalidArgument for a typo, which must not look like an empty result."""
     since, until = wanted.since_unix_ms, wanted.until_unix_ms
     if not 0 <= since < (until or UNIX_MS_MAX) <= UNIX_MS_MAX:
         raise InvalidArgument(
@@ -218,20 +220,20 @@ def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
 
 def page_message(page: Page) -> Work[pb.AuditPage]:
     """Returns the page, or as much of it as fits into a message."""
-    made, size = pb.AuditPage(cursor=page.cursor), 0
+    reply, size = pb.AuditPage(cursor=page.cursor), 0
     for count, record in enumerate(page.records, start=1):
         if size > PAGE_BYTES_MAX:
-            made.cursor = record.sequence
+            reply.cursor = record.sequence
             break
         size += len(record.body)
         unix_ms, texts = split_event(record.body)
         named = dict(zip(TEXT_FIELDS, texts, strict=True))
-        made.records.add(
+        reply.records.add(
             sequence=record.sequence, unix_ms=unix_ms, node=hex_id(record.node), hash=record.hash.hex(), **named
         )
         if count % PIECE_RECORDS == 0:
             yield
-    return made
+    return reply
 
 
 def anchor_message(name: str, row: AnchorRow) -> pb.AuditAnchor:
@@ -255,37 +257,42 @@ class AuditFilters:
         self._actions = sorted({*operations, *methods, *OWN_ACTIONS, *(f"{door}:UseKey" for door in Interface)})
 
     async def checked(self, query: Query) -> Query:
-        """Returns the query as records spell its values. Raises InvalidArgument."""
+        """Returns the query with its values spelled as in the records. Raises InvalidArgument."""
         corrected: dict[str, Any] = {}
-        readers = {"user": caller_filter, "action": self._action, "address": _address, "bucket": bucket_filter}
+        readers = {
+            "user": caller_filter,
+            "action": self._parse_action,
+            "address": _parse_address,
+            "bucket": bucket_filter,
+        }
         for field, read in readers.items():
             if not (text := getattr(query, field)):
                 continue
             try:
-                if (meant := read(text)) != text and not await self._is_recorded(query, field):
-                    corrected[field] = meant
+                if (normalized := read(text)) != text and not await self._is_recorded(query, field):
+                    corrected[field] = normalized
             except InvalidArgument:
                 if not await self._is_recorded(query, field):
                     raise
         return replace(query, **corrected)
 
     async def _is_recorded(self, query: Query, field: str) -> bool:
-        """Searches the query's period from its end, for as long as one page may take."""
+        """Returns whether a record in the query's period has the field's value. Searches one page, newest first."""
         only = {field: getattr(query, field)}
         wanted = Query(since_ms=query.since_ms, until_ms=query.until_ms, newest_first=True, **only)
         return bool((await self._history.query(wanted, limit=1)).records)
 
-    def _action(self, text: str) -> str:
+    def _parse_action(self, text: str) -> str:
         word = text.strip().lower()
-        meant = [one for one in self._actions if word in {one.lower(), one.lower().partition(":")[2]}]
-        if len(meant) > 1:
-            raise no_match(f"action {text!r} is ambiguous", f"specify {' or '.join(meant)}")
-        if not meant:
+        matches = [action for action in self._actions if word in {action.lower(), action.lower().partition(":")[2]}]
+        if len(matches) > 1:
+            raise no_match(f"action {text!r} is ambiguous", f"specify {' or '.join(matches)}")
+        if not matches:
             raise unknown("action", text, self._actions, "specify an action such as s3:GetObject or admin:CreateUser")
-        return meant[0]
+        return matches[0]
 
 
-def _address(text: str) -> str:
+def _parse_address(text: str) -> str:
     try:
         return str(ipaddress.ip_address(text.strip(" []")))
     except ValueError:

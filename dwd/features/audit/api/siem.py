@@ -28,15 +28,13 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class SiemServicer(siem_pb2_grpc.SiemServicer):
-    """Each node has one."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
     async def AddSink(self, request: pb.AddSinkRequest, context: Context) -> pb.Sink:
         head = await retention_context(self._context).history.reader.head(fresh=True)
         at_end = Cursor(next=head.last + 1, previous=head.hash, taken_ms=self._context.clock.unix_ms())
-        wished = Sink(
+        requested = Sink(
             name=request.name,
             kind=parse_kind(request.kind),
             endpoint=request.endpoint,
@@ -50,36 +48,38 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
             changed_by=str(peer_of(context)),
             cursor=Cursor(next=head.first) if request.from_start else at_end,
         )
-        sink = checked(wished, request.secret)
+        sink = checked(requested, request.secret)
         check_authority(sink.authority)
         if sink.kind in OVER_SYSLOG and request.secret:
             await check_identity(request.secret)
-        old = next((one for one in await self._store.all() if one.name == sink.name), None)
+        old = next((existing for existing in await self._store.all() if existing.name == sink.name), None)
         version = self._context.meta.version(CONTROL_GROUP)
         sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
-        if port := vendor_port(wished):
+        if port := vendor_port(requested):
             sink = await with_port(sink, port, old)
         keeps_cursor = not request.from_start
-        kept = await self._store.add(sink, request.secret, replacing=request.replace, keeps_cursor=keeps_cursor)
-        return _info(kept, head.last)
+        stored = await self._store.add(sink, request.secret, replacing=request.replace, keeps_cursor=keeps_cursor)
+        return _to_message(stored, head.last)
 
     async def ListSinks(self, request: pb.ListSinksRequest, context: Context) -> pb.ListSinksReply:
         sinks, last = await self._store.all(), None
         with suppress(Unavailable):
             last = (await retention_context(self._context).history.reader.head()).last if sinks else 0
-        return pb.ListSinksReply(sinks=[_info(sink, last) for sink in sinks])
+        return pb.ListSinksReply(sinks=[_to_message(sink, last) for sink in sinks])
 
     async def RemoveSink(self, request: pb.RemoveSinkRequest, context: Context) -> pb.RemoveSinkReply:
         await self._store.remove(request.name)
         return pb.RemoveSinkReply()
 
     async def TestSink(self, request: pb.TestSinkRequest, context: Context) -> pb.TestSinkReply:
-        kept, now_ms = await self._store.find(request.name), self._context.clock.unix_ms()
+        stored, now_ms = await self._store.find(request.name), self._context.clock.unix_ms()
         event = AuditEvent(
             at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.OK, action="siem:Test", user=str(peer_of(context))
         )
         record = chained(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(event))
-        receipt = await deliver(kept.value, self._store.secret(kept), [record], cluster_name(self._context.meta.view))
+        receipt = await deliver(
+            stored.value, self._store.secret(stored), [record], cluster_name(self._context.meta.view)
+        )
         return pb.TestSinkReply(failure=receipt.failure)
 
     @cached_property
@@ -96,7 +96,7 @@ async def check_identity(identity: str) -> None:
         ) from None
 
 
-def _info(sink: Sink, last: int | None) -> pb.Sink:
+def _to_message(sink: Sink, last: int | None) -> pb.Sink:
     return pb.Sink(
         name=sink.name,
         kind=sink.kind,

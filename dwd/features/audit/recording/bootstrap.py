@@ -54,7 +54,7 @@ class BootstrapHost(Protocol):
 
 
 class Bootstrapper:
-    """The worker "audit.found". Changes in the control group wake it."""
+    """The worker that creates the audit group. Changes in the control group wake it."""
 
     name = "audit.found"
 
@@ -69,11 +69,11 @@ class Bootstrapper:
 
     async def work(self) -> Progress:
         if not self._meta.has_trail() and self._meta.version(CONTROL_GROUP) >= VERSION:
-            await self._found()
+            await self._create_group()
         return Progress.IDLE
 
-    async def _found(self) -> None:
-        own = BootstrapState(node=self._node, at_ms=self._clock.unix_ms())
+    async def _create_group(self) -> None:
+        state = BootstrapState(node=self._node, at_ms=self._clock.unix_ms())
         claim = await self._claims.find(NAME)
         if await self._groups.find(NAME) is not None:  # the local control state was stale
             return
@@ -81,23 +81,23 @@ class Bootstrapper:
             if not self._meta.leads(CONTROL_GROUP):
                 return
             secret = None if claim else Ed25519PrivateKey.generate().private_bytes_raw()
-            own = replace(claim.value, node=own.node, at_ms=own.at_ms) if claim else own
-            await self._claims.put(NAME, own, expected=claim.revision if claim else ABSENT, secret=secret)
+            state = replace(claim.value, node=state.node, at_ms=state.at_ms) if claim else state
+            await self._claims.put(NAME, state, expected=claim.revision if claim else ABSENT, secret=secret)
         elif claim.value.node != self._node:
             return
         else:
-            own = claim.value
+            state = claim.value
         voter = Member(node=self._node, replica=ReplicaId(self._meta.random_id()), role=MemberRole.VOTER)
         await self._host.bootstrap(AUDIT_GROUP, Configuration(members=(voter,)))
         for version in range(max(VERSION, self._meta.version(AUDIT_GROUP)), self._meta.version(CONTROL_GROUP)):
             await self._meta.set_version(
                 AUDIT_GROUP, version + 1, deadline=self._clock.monotonic() + CALL_SECONDS, by=BY_FOUNDING
             )
-        if own.note:
-            note = AppendActs(node=self._node, stream=own.at_ms, number=1, acts=(own.note,))
+        if state.note:
+            note = AppendActs(node=self._node, stream=state.at_ms, number=1, acts=(state.note,))
             await self._meta.trail(note, deadline=self._clock.monotonic() + CALL_SECONDS)
         await self._groups.put(
-            NAME, BootstrapState(node=own.node, at_ms=own.at_ms, restarts=own.restarts), expected=ABSENT
+            NAME, BootstrapState(node=state.node, at_ms=state.at_ms, restarts=state.restarts), expected=ABSENT
         )
 
 
@@ -111,7 +111,7 @@ class Restart:
 
     def count(self) -> int:
         """Returns the number of restarts, according to the local copy of the control state."""
-        return sum(kept.value.restarts for kept in self._groups.known(self._meta.view))
+        return sum(record.value.restarts for record in self._groups.known(self._meta.view))
 
     async def founded(self) -> Kept[BootstrapState] | None:
         """Returns the record of the current group, or None while one is being created. Raises Conflict."""
@@ -127,7 +127,7 @@ class Restart:
         new = BootstrapState(
             node=founder,
             at_ms=note.at_ms,
-            former=tuple(replace(one, last_root=0) for one in claim.value.former),
+            former=tuple(replace(key, last_root=0) for key in claim.value.former),
             restarts=founded.value.restarts + 1,
             note=encode_event(note),
         )

@@ -1,4 +1,4 @@
-"""Signs the audit log: its key, the keys that this has replaced, the rotation, and the worker that signs roots.
+"""Manages and rotates the audit log's signing key, and runs the worker that signs Merkle roots.
 
 Control keeps only the public half of a former key, and the last root that it may have signed. Readers check older
 roots against that, and sign them again with the present key. A signature is no part of a root's digest, so anchors stay
@@ -35,7 +35,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 FORMER_KEYS_MAX = 100
 _KEY_BYTES = 32
 _TAG_MESSAGE = b"dwd audit vault 1\n"
-"""The first key's signature of this is the secret of the vault's tags. It is kept behind each later key."""
+"""The first key's signature of this message is the secret for the archive's tags. Later keys store it too."""
 
 
 @frozen
@@ -47,10 +47,10 @@ class SigningKey:
     revision: int
 
     def vouched(self, root: Root) -> Root | None:
-        """Returns the root with this key's signature, or None if it bears none that is valid for its number."""
+        """Returns the root signed with this key, or None if its existing signature is not valid for its number."""
         if root.signed_by(self.public):
             return root
-        valid = (one.public for one in self.former if one.last_root is None or root.number <= one.last_root)
+        valid = (key.public for key in self.former if key.last_root is None or root.number <= key.last_root)
         return replace(root, signature=self.private.sign(root.message)) if any(map(root.signed_by, valid)) else None
 
     def __repr__(self) -> str:
@@ -58,7 +58,7 @@ class SigningKey:
 
 
 class Keys:
-    """Every call raises Unavailable before there is a trail."""
+    """Loads and rotates the signing key. Every call raises Unavailable until the audit log exists."""
 
     def __init__(self, *, meta: MetaClient, ring: Keyring, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -67,41 +67,41 @@ class Keys:
 
     def known(self) -> SigningKey:
         """Returns the newest key that this node knows. It needs no quorum."""
-        for kept in self._records.known(self._meta.view):
-            if self._key is None or kept.revision > self._key.revision:
-                self._key = self._opened(kept)
+        for record in self._records.known(self._meta.view):
+            if self._key is None or record.revision > self._key.revision:
+                self._key = self._opened(record)
         if self._key is None:
             raise unavailable(exists=False)
         return self._key
 
     async def fresh(self) -> SigningKey:
-        """Returns the key as control has it now."""
+        """Reads the current key from the control group's quorum."""
         self._key = self._opened(await self._find())
         return self._key
 
     async def rotate(self) -> None:
-        """Puts a new key in the place of the present one. Call `bound` next. Raises Conflict, InvalidArgument."""
+        """Replaces the key with a new one. Call `bound` next. Raises Conflict or InvalidArgument."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             raise too_early("rotating the audit log key", RENEWAL_VERSION)
-        kept = await self._find()
-        old = self._opened(kept)
+        record = await self._find()
+        old = self._opened(record)
         if len(old.former) >= FORMER_KEYS_MAX:
             raise InvalidArgument("audit.keys", f"the audit log key can be rotated at most {FORMER_KEYS_MAX} times")
         former = (*old.former, FormerKey(public=old.public, retired_ms=self._clock.unix_ms()))
         secret = Ed25519PrivateKey.generate().private_bytes_raw() + old.tag_secret
-        await self._records.put(NAME, replace(kept.value, former=former), expected=kept.revision, secret=secret)
+        await self._records.put(NAME, replace(record.value, former=former), expected=record.revision, secret=secret)
 
     async def bound(self, seen: SigningKey, roots: int) -> None:
-        """Gives former keys their last root. `roots` is how many the trail had at a moment after `seen` was read."""
-        kept = await self._find()
-        former = tuple(replace(one, last_root=roots) if one.last_root is None else one for one in seen.former)
-        await self._records.put(NAME, replace(kept.value, former=former), expected=seen.revision)
+        """Records the last root that former keys may have signed. `roots` must be counted after `seen` was read."""
+        record = await self._find()
+        former = tuple(replace(key, last_root=roots) if key.last_root is None else key for key in seen.former)
+        await self._records.put(NAME, replace(record.value, former=former), expected=seen.revision)
         await self.fresh()
 
     async def _find(self) -> Kept[BootstrapState]:
-        if (kept := await self._records.find(NAME)) is None:
+        if (record := await self._records.find(NAME)) is None:
             raise unavailable(exists=False)
-        return kept
+        return record
 
     def _opened(self, kept: Kept[BootstrapState]) -> SigningKey:
         secret = self._records.secret(kept)
@@ -140,7 +140,7 @@ class RootSigner:
         return (self._due_ms - self._clock.unix_ms()) / 1000 if self.leads() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        if self.leads() and any(one.last_root is None for one in self._keys.known().former):
+        if self.leads() and any(key.last_root is None for key in self._keys.known().former):
             await self.bound_former_keys()
         position, now_ms = self._meta.position(AUDIT_GROUP), self._clock.unix_ms()
         if not self.leads() or (position == self._seen and now_ms < self._due_ms):
@@ -161,14 +161,14 @@ class RootSigner:
     async def bound_former_keys(self) -> None:
         """Finishes a rotation, also one whose node has crashed."""
         key = await self._keys.fresh()
-        if any(one.last_root is None for one in key.former):
+        if any(former.last_root is None for former in key.former):
             await self._keys.bound(key, (await self._replicas.head(fresh=True)).roots)
 
     async def _sign(self, head: TrailHead) -> None:
         """Signs what two replicas agree on, so that one edited disk does not get a signature."""
         for number in range(head.signed + 1, head.roots + 1):
             question = ListRoots(index_min=head.index, first=number, last=number)
-            answer = await self._replicas.agreed(question, lambda found: tuple(one.digest for one in found.roots))
+            answer = await self._replicas.agreed(question, lambda reply: tuple(listed.digest for listed in reply.roots))
             for root in answer.roots:
                 signature = (await self._keys.fresh()).private.sign(root.message)
                 await self._replicas.propose(SignRoot(number=number, digest=root.digest, signature=signature))

@@ -66,7 +66,7 @@ _BEHIND = gauge(
 
 @contextmanager
 def exported(status: Callable[[], RecorderStatus]) -> Iterator[None]:
-    """Feeds the gauges meanwhile."""
+    """Exports the gauges during the block."""
     with ExitStack() as stack:
         stack.callback(_UNAVAILABLE.watch(lambda: float(status().stalled)))
         stack.callback(_WAITING.watch(lambda: status().waiting))

@@ -14,17 +14,18 @@ class AuditLog(Protocol):
     """Accepts audit events, on the event loop. An event may be passed already encoded."""
 
     def note(self, event: AuditEvent | bytes) -> None:
-        """Never waits and never raises. The act is in the trail soon, or waits in this node's spool."""
+        """Queues an event without waiting or raising. It reaches the log soon, or waits in this node's spool."""
         ...
 
     async def record(self, event: AuditEvent | bytes) -> None:
-        """Returns once a quorum holds the act. Raises Unavailable ("audit.unavailable") within a few seconds
-        otherwise. The act may still reach the trail then.
+        """Appends an event, and waits until a quorum has it.
+
+        Raises Unavailable ("audit.unavailable") within a few seconds otherwise. The event may still reach the log.
         """
         ...
 
     def available(self) -> bool:
-        """Tells from memory whether `record` is likely to succeed."""
+        """Returns whether `record` is likely to succeed, without I/O."""
         ...
 
 
@@ -36,14 +37,17 @@ class AuditReader(Protocol):
     """
 
     async def head(self, *, fresh: bool = False) -> Head:
-        """A fresh head includes all that was recorded before the call, and all that this node had noted. Only a
-        fresh head is confirmed by a second replica. Later reads on this node reach at least as far as either.
+        """Returns the extent of the log. Later reads on this node reach at least as far.
+
+        A fresh head includes every event recorded before the call, and every event queued on this node. Only a fresh
+        head is confirmed by a second replica.
         """
         ...
 
     async def read(self, first: int, limit: int) -> tuple[Record, ...]:
-        """Returns consecutive records from `first` on. They may be fewer than `limit`, and are none only past the
-        end. Raises NotFound ("audit.trimmed") for a record that is trimmed.
+        """Returns up to `limit` consecutive records from `first` on. The result is empty only past the end.
+
+        Raises NotFound ("audit.trimmed") for a trimmed record.
         """
         ...
 
@@ -60,7 +64,7 @@ class AuditReader(Protocol):
         ...
 
     async def root_now(self) -> Root | None:
-        """Has all records covered by signed roots, and returns the newest. An empty trail has none."""
+        """Covers all records with signed roots, and returns the newest root, or None for an empty log."""
         ...
 
     async def public_key(self) -> bytes:
@@ -68,7 +72,7 @@ class AuditReader(Protocol):
         ...
 
     def former_keys(self) -> tuple[FormerKey, ...]:
-        """Returns the keys before that one, oldest first. Every root that is read bears the present key's signature."""
+        """Returns the retired keys, oldest first. Roots are always returned with the current key's signature."""
         ...
 
     def tag_secret(self) -> bytes:
@@ -80,7 +84,7 @@ class AuditReader(Protocol):
         ...
 
     async def sign(self, message: bytes) -> bytes:
-        """Signs with that key. The message has to begin with a prefix of its own, which says what it is."""
+        """Signs with the current key. The message must begin with a unique prefix that identifies its type."""
         ...
 
     async def trim(self, root: int) -> None:
@@ -88,5 +92,5 @@ class AuditReader(Protocol):
         ...
 
     def leads(self) -> bool:
-        """Tells from memory whether this node leads the group. Work that one node should do may go by it."""
+        """Returns whether this node leads the audit group, without I/O. Use it for work that one node should do."""
         ...

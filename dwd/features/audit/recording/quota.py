@@ -1,7 +1,7 @@
-"""Watches the trail's size and this node's data disk, and knows whose audited requests must be refused.
+"""Watches the audit log's size and this node's data disk, and decides whose audited requests to refuse.
 
-A voter that is short of space says so in a record of control, and every node reads those from its own copy. A node
-also heeds its own disk, which holds its spool. So the limit needs no quorum, and costs a request no call.
+A voter that is low on space reports that in the control group, and every node reads its local replica. A node also
+checks its own disk, which holds its spool. So the limit needs no quorum, and adds no call to a request.
 """
 
 from __future__ import annotations
@@ -27,8 +27,10 @@ QUIET_SECONDS = 10.0
 
 
 def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
-    """Returns what the voters that are up lack, by their names, as this node's copy of control has it."""
-    reported = {kept.name: kept.value for kept in Records(KIND, Shortage, meta=meta, clock=clock).known(meta.view)}
+    """Returns the space shortages of live voters by node name, from the local control group replica."""
+    reported = {
+        record.name: record.value for record in Records(KIND, Shortage, meta=meta, clock=clock).known(meta.view)
+    }
     nodes = meta.view.topology().nodes if reported else ()
     return {
         row.name or hex_id(row.node): reported[hex_id(row.node)]
@@ -38,7 +40,7 @@ def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
 
 
 class Quota:
-    """Worker "audit.quota", on every node. `disk` blocks, and returns the free and the total bytes."""
+    """The worker that computes the limit on each node. `disk` blocks, and returns the free and total bytes."""
 
     name = "audit.quota"
     idle_seconds = 2.0
@@ -52,12 +54,12 @@ class Quota:
         self._position, self._size = 0, AuditLogSize()
 
     def limit(self) -> Limit:
-        """Answers from memory."""
+        """Returns whose audited requests are refused, without I/O."""
         return self._limit
 
     @property
     def quiet_seconds(self) -> float:
-        """A quiet node has no request to refuse, and the first one wakes this worker."""
+        """How long to sleep on an idle node. It has no request to refuse, and the first one wakes this worker."""
         return 0.0 if self._limit else QUIET_SECONDS
 
     async def work(self) -> Progress:
@@ -66,12 +68,12 @@ class Quota:
             return Progress.IDLE
         size, (free, total) = self._measure(), await asyncio.to_thread(self._disk)
         usage = Usage(used=size.used, free=free, total=total)
-        own, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
-        self._limit = max(own, limit_of(list(shortages(self._meta, self._clock).values())))
-        reported = {kept.name: kept.value for kept in self._records.known(self._meta.view)}
+        local_limit, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
+        self._limit = max(local_limit, limit_of(list(shortages(self._meta, self._clock).values())))
+        reported = {record.name: record.value for record in self._records.known(self._meta.view)}
         name = hex_id(self._node)
-        if own and self._node in size.voters:
-            shortage = Shortage(limit=int(own), reason=reason, voters=len(size.voters))
+        if local_limit and self._node in size.voters:
+            shortage = Shortage(limit=int(local_limit), reason=reason, voters=len(size.voters))
             if reported.get(name) != shortage:
                 await self._records.put(name, shortage)
         elif name in reported:

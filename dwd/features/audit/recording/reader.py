@@ -23,7 +23,7 @@ from dwd.meta.core.tx import INTEGER_MAX
 
 
 class Reader:
-    """Implements `AuditReader`. `flush` waits for the acts that were noted on this node."""
+    """Implements `AuditReader`. `flush` waits for the events that are queued on this node."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class Reader:
         self._replicas, self._root_signer, self._keys, self._flush = replicas, root_signer, keys, flush
 
     async def head(self, *, fresh: bool = False) -> Head:
-        head = await (self._confirmed_head() if fresh else self._replicas.head())
+        head = await (self._read_confirmed_head() if fresh else self._replicas.head())
         return Head(first=head.first, last=head.last, hash=head.hash, roots=head.signed, rooted=head.rooted)
 
     async def read(self, first: int, limit: int) -> tuple[Record, ...]:
@@ -55,7 +55,7 @@ class Reader:
             )
         head = await self._replicas.furthest()
         while True:
-            question = _question(query, head, cursor, limit)
+            question = _build_selection(query, head, cursor, limit)
             if question.last < question.first:
                 return Page(records=(), cursor=0)
             try:
@@ -69,21 +69,23 @@ class Reader:
         head = await self._replicas.head()
         first = max(first, 1)
         last = min(head.signed, first + limit - 1)
-        found: list[Root] = []
-        while (start := first + len(found)) <= last:
-            roots = await self._signed(ListRoots(index_min=head.index, first=start, last=last))
+        all_roots: list[Root] = []
+        while (start := first + len(all_roots)) <= last:
+            roots = await self._read_verified_roots(ListRoots(index_min=head.index, first=start, last=last))
             if not roots or [root.number for root in roots] != list(range(start, start + len(roots))):
-                raise await self._wrong(f"some of the roots from {start} to {last} are missing")
-            found += roots
-        return tuple(found)
+                raise await self._report_corruption(f"some of the roots from {start} to {last} are missing")
+            all_roots += roots
+        return tuple(all_roots)
 
     async def root_of(self, sequence: int) -> Root | None:
         head = await self._replicas.head()
         if not 1 <= sequence <= head.rooted:
             return None
-        roots = await self._signed(ListRoots(index_min=head.index, first=1, last=head.signed, covering=sequence))
+        roots = await self._read_verified_roots(
+            ListRoots(index_min=head.index, first=1, last=head.signed, covering=sequence)
+        )
         if not roots or not roots[0].first <= sequence <= roots[0].last:
-            raise await self._wrong(f"the root of record {sequence} is missing")
+            raise await self._report_corruption(f"the root of record {sequence} is missing")
         return roots[0]
 
     async def root_now(self) -> Root | None:
@@ -120,7 +122,7 @@ class Reader:
     def leads(self) -> bool:
         return self._root_signer.leads()
 
-    async def _confirmed_head(self) -> TrailHead:
+    async def _read_confirmed_head(self) -> TrailHead:
         await self._flush()
         head = await self._replicas.furthest(fresh=True)
         with suppress(NotFound):  # the last record is trimmed, so a signed root names its hash
@@ -132,10 +134,10 @@ class Reader:
         """Returns consecutive records from `first` on, at least one."""
         page = await self._select(SelectRecords(index_min=head.index, first=first, last=last, limit=SELECTED_MAX))
         if len(page.records) != (page.cursor or last + 1) - first:
-            raise await self._wrong(f"some of the records from {first} to {last} are missing")
+            raise await self._report_corruption(f"some of the records from {first} to {last} are missing")
         return page.records
 
-    async def _wrong(self, why: str) -> Corrupt:
+    async def _report_corruption(self, why: str) -> Corrupt:
         await self._replicas.doubt(why)
         return broken(why)
 
@@ -144,23 +146,23 @@ class Reader:
         selection = await self._replicas.agreed(question, attrgetter("digest", "cursor"), brief=brief)
         return Page(records=unpack_records(selection.records), cursor=selection.cursor)
 
-    async def _signed(self, question: ListRoots) -> tuple[Root, ...]:
+    async def _read_verified_roots(self, question: ListRoots) -> tuple[Root, ...]:
         roots = (await self._replicas.agreed(question, attrgetter("roots"))).roots
-        vouched = await asyncio.to_thread(_vouched, self._keys.known(), roots)
+        vouched = await asyncio.to_thread(_verify_roots, self._keys.known(), roots)
         if len(vouched) < len(roots):
             with suppress(Unavailable):  # this node may not have heard of a rotation yet
-                vouched = await asyncio.to_thread(_vouched, await self._keys.fresh(), roots)
+                vouched = await asyncio.to_thread(_verify_roots, await self._keys.fresh(), roots)
         if len(vouched) < len(roots):
-            raise await self._wrong(f"root {roots[len(vouched)].number} has an invalid signature")
+            raise await self._report_corruption(f"root {roots[len(vouched)].number} has an invalid signature")
         return vouched
 
 
-def _vouched(key: SigningKey, roots: tuple[Root, ...]) -> tuple[Root, ...]:
+def _verify_roots(key: SigningKey, roots: tuple[Root, ...]) -> tuple[Root, ...]:
     """Returns the roots before the first forged one."""
     return tuple(filter(None, takewhile(bool, map(key.vouched, roots))))
 
 
-def _question(query: Query, head: TrailHead, cursor: int, limit: int) -> SelectRecords:
+def _build_selection(query: Query, head: TrailHead, cursor: int, limit: int) -> SelectRecords:
     return SelectRecords(
         index_min=head.index,
         first=head.first if query.newest_first else max(head.first, cursor),
@@ -168,12 +170,12 @@ def _question(query: Query, head: TrailHead, cursor: int, limit: int) -> SelectR
         limit=min(limit, SELECTED_MAX),
         since_ms=query.since_ms,
         until_ms=query.until_ms,
-        texts=tuple(_valid(getattr(query, name)) if name in MATCHED else "" for name in TEXT_FIELDS),
-        target_prefix=_valid(query.target_prefix),
+        texts=tuple(_escape_invalid(getattr(query, name)) if name in MATCHED else "" for name in TEXT_FIELDS),
+        target_prefix=_escape_invalid(query.target_prefix),
         newest_first=query.newest_first,
     )
 
 
-def _valid(text: str) -> str:
-    """Writes what is no valid Unicode as `encode_act` does."""
+def _escape_invalid(text: str) -> str:
+    """Escapes invalid Unicode as `encode_event` does."""
     return text.encode(errors="backslashreplace").decode()

@@ -1,8 +1,8 @@
-"""Keeps the events of one node that the audit log lacks, in batches, oldest first, and describes their status.
+"""Queues a node's audit events in batches, oldest first, until the audit log has them.
 
 Invariants:
 * a batch does not change once it is closed, and only the newest is open;
-* an act that finds no room is counted, in a batch that stands where the act would have stood.
+* an event that does not fit is counted, in a batch at the position where the event would have been.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from dwd.base.units import KIB, MIB
 from dwd.meta.core.audit.commands import VERSION
 
 BATCH_BYTES = 256 * KIB
-"""A batch is closed by the act that takes it past this."""
+"""A batch closes when it reaches this size."""
 HELD_BYTES_MAX = 8 * MIB
 BACKLOG_BYTES_MAX = 256 * MIB
 """The first limit is for memory alone, the second for memory and disk."""
@@ -29,20 +29,20 @@ LOST_ACTION = "audit:ActsLost"
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Batch:
-    """The trail knows a batch by its stream and its number. Each start of the daemon begins a new stream."""
+    """Events that are appended together. `stream` and `number` identify it; each daemon start is a new stream."""
 
     stream: int
     number: int
     since_ms: int
     acts: list[bytes] = field(default_factory=list)
-    """Empty while the batch is on disk alone."""
+    """The encoded events. The list is empty while the batch is only on disk."""
     count: int = 0
     size: int = 0
     closed: bool = False
     lost: int = 0
-    """If this is not zero, the batch's one act tells of so many lost ones."""
+    """If nonzero, the batch's only event reports this many lost events."""
     saved: bool = False
-    """The disk has the batch as it is now."""
+    """Whether the batch's current content is on disk."""
 
 
 class Backlog:
@@ -60,7 +60,7 @@ class Backlog:
             self._size += batch.size
 
     def add(self, event: bytes) -> Batch | None:
-        """Returns the batch that took the act, or None if there is no room."""
+        """Adds an event and returns its batch, or None if the backlog is full."""
         if self._size >= self._bytes_max or self._held >= HELD_BYTES_MAX:
             return None
         batch = self._open(for_losses=False)
@@ -69,10 +69,10 @@ class Backlog:
         return batch
 
     def lose(self) -> None:
-        """Counts an act that found no room."""
+        """Counts an event that did not fit."""
         batch = self._open(for_losses=True)
         batch.lost += 1
-        self._take_out(batch)
+        self._subtract_from_totals(batch)
         batch.acts, batch.count, batch.size = [], 0, 0
         self._append(batch, lost_events(batch.lost, batch.since_ms, "the node's spool was full"))
 
@@ -84,7 +84,7 @@ class Backlog:
 
     def pop(self) -> None:
         """Forgets the oldest batch."""
-        self._take_out(self.batches.popleft())
+        self._subtract_from_totals(self.batches.popleft())
 
     def _open(self, *, for_losses: bool) -> Batch:
         if self.batches:
@@ -105,14 +105,14 @@ class Backlog:
         self._size += len(event)
         self._held += len(event)
 
-    def _take_out(self, batch: Batch) -> None:
+    def _subtract_from_totals(self, batch: Batch) -> None:
         self.count -= batch.count
         self._size -= batch.size
         self._held -= batch.size if batch.acts else 0
 
 
 def lost_events(count: int, since_ms: int, why: str) -> bytes:
-    """Returns the act that stands in the trail for lost ones. A count of zero says that the number is not known."""
+    """Returns the audit event that reports lost events. A count of zero means that the number is unknown."""
     detail = f"{count or 'an unknown number of'} events were lost: {why}"
     return encode_event(
         AuditEvent(at_ms=since_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=LOST_ACTION, detail=detail)
@@ -120,7 +120,7 @@ def lost_events(count: int, since_ms: int, why: str) -> bytes:
 
 
 def crash_note(now_ms: int) -> AuditEvent:
-    """Returns the act with which a daemon begins after a crash."""
+    """Returns the event that a daemon records first after a crash."""
     detail = (
         "the daemon on this node did not shut down cleanly: events from about its last second, running "
         "queries, and counts of rejected requests from its last minute may be missing"

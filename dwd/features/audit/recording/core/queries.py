@@ -1,4 +1,4 @@
-"""What can be asked of the trail, and what it answers."""
+"""Defines audit log queries and their results."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dwd.base.formats.audit.records import GENESIS, Record
 from dwd.base.frozen import frozen
 
 MATCHED = ("user", "bucket", "action", "outcome", "address", "request_id", "kind", "credential")
-"""The fields that a query compares with those of an act."""
+"""The fields that a query compares with those of an event."""
 
 
 @frozen
 class Head:
-    """How far the trail reaches."""
+    """The range of records and signed roots in the audit log."""
 
     first: int = 1
     """The oldest record that is not trimmed. It is `last + 1` if there is none."""
@@ -37,11 +37,11 @@ class FormerKey:
 
 @frozen
 class Query:
-    """Selects the records whose acts equal it in every text that is not empty."""
+    """Selects the records whose events match all of its nonempty fields."""
 
     since_ms: int = 0
     until_ms: int = 0
-    """The act's time is at least `since_ms` and below `until_ms`. Zero sets no end."""
+    """The event's time is at least `since_ms` and below `until_ms`. Zero sets no end."""
     user: str = ""
     bucket: str = ""
     action: str = ""

@@ -10,7 +10,7 @@ from dwd.base.limits import ballast_of, reserve_of
 from dwd.base.units import format_bytes
 
 ANONYMOUS_SHARE = 0.8
-"""Anonymous requests may use so much of the quota. They can thus never lock known callers out of a bucket."""
+"""The share of the quota open to anonymous requests, so that they cannot lock out authenticated callers."""
 
 
 class Limit(IntEnum):
@@ -34,7 +34,7 @@ class Usage:
 
 @frozen
 class Shortage:
-    """What one node lacks. `voters` is the number of the trail's voters as that node knows it."""
+    """One node's report that it is low on space. `voters` is the audit group's voter count as that node sees it."""
 
     limit: int = 0
     reason: str = ""
@@ -57,8 +57,8 @@ def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
 
 
 def limit_of(shortages: Sequence[Shortage]) -> Limit:
-    """Returns the limit of the cluster. Known callers go on while the full voters are a minority."""
-    full = [one for one in shortages if one.limit >= Limit.EVERYBODY]
-    if full and 2 * len(full) >= max(one.voters for one in full):
+    """Returns the cluster's limit. Authenticated callers are served while only a minority of voters is full."""
+    full = [shortage for shortage in shortages if shortage.limit >= Limit.EVERYBODY]
+    if full and 2 * len(full) >= max(shortage.voters for shortage in full):
         return Limit.EVERYBODY
     return Limit.ANONYMOUS if shortages else Limit.NONE

@@ -1,4 +1,4 @@
-"""Tells which objects a job reaches, and records its start before it does."""
+"""Determines which objects a job accesses, and audits the job's start before any access."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None
 
 
 def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
-    """Yields what a job does for its starter, with the bucket and the prefix. A restore needs no grant."""
+    """Yields the effect, bucket and prefix of each access that a job makes for its user. A restore needs no grant."""
     if kind == "bucket.copy":
         for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
             bucket, _, prefix = arguments.get(end, "").partition("/")

@@ -25,7 +25,7 @@ OBJECTS = Setting(
 
 
 class Levels:
-    """Remembers the level of each bucket until the settings are another object."""
+    """Caches each bucket's audit level until the settings change."""
 
     def __init__(self) -> None:
         self._stored: Stored | None = None

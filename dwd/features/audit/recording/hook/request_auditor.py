@@ -48,10 +48,10 @@ SINGLES_MAX = 1_000
 SOURCES_MAX = 1_024
 STRANGERS_BYTES_MAX = MIB
 STRANGERS_BYTES_A_PERIOD = 16 * KIB
-"""Records are kept for years, so strangers have an allowance of bytes, which each period fills up by so many."""
+"""How much the byte budget for anonymous refusals refills per period. It is small, as records last for years."""
 
 Source = tuple[str, str, str, str]
-"""The door, the caller, the address and the code."""
+"""The API, the caller, the address and the error code."""
 RECORD_WAIT_SECONDS = 1.0
 """The response to an administrative request waits this long for its record, and is then sent anyway."""
 REFUSALS_SECONDS = 60.0
@@ -91,15 +91,15 @@ class RequestAuditor:
         self._is_disk_low = is_disk_low
         self._audit, self._clock, self._refused = audit, clock, refused
         self._while_full = Counter[str]()
-        self._known, self._strangers = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
+        self._known, self._anonymous = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
         """They are separate, so that anonymous callers cannot displace the refusals of known callers."""
-        self._in_vain = Counter[str]()
+        self._refused_after_begin = Counter[str]()
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
 
     def limit(self, request: Request) -> None:
         """Raises Busy audit.full if the audit log has no space for the request's record."""
-        if not self._is_limited(request) or request.canary or not _is_wanted(request):
+        if not self._is_limited(request) or request.canary or not _needs_record(request):
             return
         if request.effect is Effect.DELETE and not is_anonymous(request) and self._is_disk_low():
             return  # only deletes can free the disk
@@ -114,17 +114,17 @@ class RequestAuditor:
         )
 
     async def begin(self, request: Request) -> None:
-        if self._in_vain[request.who] >= (IN_VAIN_MAX if request.who else STRANGERS_IN_VAIN_MAX):
+        if self._refused_after_begin[request.who] >= (IN_VAIN_MAX if request.who else STRANGERS_IN_VAIN_MAX):
             request.refused = True
             raise Busy("audit.too_many_refusals", "too many changes were rejected recently", hint="retry in a minute")
-        await self._demand(request, Outcome.BEGUN)
+        await self._record_or_refuse(request, Outcome.BEGUN)
         request.begun = True
 
     async def conclude(self, request: Request) -> None:
         if _is_coalesced(request) or request.begun or request.effect is Effect.LOOK:
             return
         if request.audit is Audit.STRICT:
-            await self._demand(request, outcome_of(request))
+            await self._record_or_refuse(request, outcome_of(request))
             request.recorded = True
         elif self._audit.available():
             request.recorded = True  # the log keeps an event that it could not confirm in time
@@ -138,7 +138,7 @@ class RequestAuditor:
             use = request.credential or request.certificate, "" if request.presigned else request.address
             if use not in self._uses and not request.unproven:
                 self._note_use(request, use)
-        if not (request.refused or _is_wanted(request)):
+        if not (request.refused or _needs_record(request)):
             return
         if _is_coalesced(request):
             self._note_refusal(request)
@@ -156,15 +156,15 @@ class RequestAuditor:
     def close_period(self) -> None:
         """Records the counts of refusals. The node calls it once more when it stops."""
         self._refusals_since = self._clock.monotonic()
-        self._in_vain.clear()
+        self._refused_after_begin.clear()
         self._while_full.clear()
-        for event in (*self._known.close(), *self._strangers.close()):
+        for event in (*self._known.close(), *self._anonymous.close()):
             self._audit.note(event)
 
     def _is_limited(self, request: Request) -> bool:
         return self._refused() >= (Limit.ANONYMOUS if is_anonymous(request) else Limit.EVERYBODY)
 
-    async def _demand(self, request: Request, outcome: Outcome) -> None:
+    async def _record_or_refuse(self, request: Request, outcome: Outcome) -> None:
         with suppress(Unavailable):
             if self._audit.available():
                 return await self._audit.record(event_of(request, outcome, self._clock.unix_ms()))
@@ -186,10 +186,10 @@ class RequestAuditor:
 
     def _note_refusal(self, request: Request) -> None:
         if request.begun:
-            self._in_vain[request.who] += 1
+            self._refused_after_begin[request.who] += 1
             self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
             return
-        counts = self._known if request.who else self._strangers
+        counts = self._known if request.who else self._anonymous
         if event := counts.add(request, self._clock.unix_ms(), brief=self._is_limited(request)):
             self._audit.note(event)
 
@@ -204,7 +204,7 @@ def _is_coalesced(request: Request) -> bool:
     return bool(request.code and not request.who)
 
 
-def _is_wanted(request: Request) -> bool:
+def _needs_record(request: Request) -> bool:
     if request.effect in ALWAYS_RECORDED:
         return True
     return request.audit is not Audit.OFF and request.effect in _NEEDS and request.audit >= _NEEDS[request.effect]
@@ -228,7 +228,7 @@ class RefusalCounts:
         self._singles = 0
 
     def add(self, request: Request, at_ms: int, *, brief: bool = False) -> AuditEvent | None:
-        """Returns the act to record, unless the refusal was only counted. A `brief` one is always only counted."""
+        """Returns the event to record, unless the refusal was only counted. A `brief` one is always only counted."""
         source: Source = (request.door, request.who, request.address, request.code)
         crowded = len(self._sources) >= SOURCES_MAX or self._bytes_left <= 0
         nameless = (brief and is_anonymous(request)) or (crowded and source not in self._sources)
@@ -239,15 +239,17 @@ class RefusalCounts:
         if has_room and counts.singles < SINGLES_PER_SOURCE and not (nameless or brief):
             counts.singles += 1
             self._singles += 1
-            return self._charged(event_of(request, outcome_of(request), at_ms))
+            return self._charge_budget(event_of(request, outcome_of(request), at_ms))
         counts.counted, counts.last_ms = counts.counted + 1, at_ms
         if (common := counts.common) is None:
             event = event_of(request, outcome_of(request), at_ms)
             event = replace(event, user="", address="", bucket="", target="") if nameless else event
-            counts.common = self._charged(replace(event, request_id="", purpose="", before="", after="", detail=""))
+            counts.common = self._charge_budget(
+                replace(event, request_id="", purpose="", before="", after="", detail="")
+            )
             return None
         for name, text in zip(NAMES, names_of(request), strict=True):
-            if (kept := getattr(common, name)) and kept != text:
+            if (shared := getattr(common, name)) and shared != text:
                 counts.common = common = replace(common, **{name: ""})  # type: ignore[arg-type]
         return None
 
@@ -256,18 +258,18 @@ class RefusalCounts:
         tallies, self._sources, self._singles = self._sources.values(), {}, 0
         self._bytes_left = min(self._bytes_max, max(0, self._bytes_left) + STRANGERS_BYTES_A_PERIOD)
         return [
-            replace(one.common, detail=f"count={one.counted} until_ms={one.last_ms}")
-            for one in tallies
-            if one.common is not None
+            replace(tally.common, detail=f"count={tally.counted} until_ms={tally.last_ms}")
+            for tally in tallies
+            if tally.common is not None
         ]
 
-    def _charged(self, event: AuditEvent) -> AuditEvent:
+    def _charge_budget(self, event: AuditEvent) -> AuditEvent:
         self._bytes_left -= len(encode_event(event))
         return event
 
 
 def is_anonymous(request: Request) -> bool:
-    """Anybody may hold a presigned URL."""
+    """Returns whether the caller is unknown. That includes presigned URLs, which anybody may hold."""
     return request.presigned or not request.who
 
 
@@ -296,7 +298,7 @@ def event_of(request: Request, outcome: Outcome, at_ms: int) -> AuditEvent:
         purpose=request.purpose,
         before=request.before,
         after=request.after,
-        detail=_detail(request),
+        detail=_format_detail(request),
     )
 
 
@@ -319,7 +321,7 @@ def action_of(request: Request) -> str:
     return f"admin:{method}" if of_service or request.door is Interface.GRPC else f"{request.door}:{method}"
 
 
-def _detail(request: Request) -> str:
+def _format_detail(request: Request) -> str:
     whole = request.whole
     words = (
         request.fields,
