@@ -1,7 +1,7 @@
-"""Starts jobs by the clock: backups, verifications and drills.
+"""Starts scheduled jobs: backups, verifications and drills.
 
-The leader of control starts a job first and notes that afterwards. So a crash between the two repeats a run, and never
-leaves one out. Times that passed while the cluster was down make one run together.
+The control group's leader starts a job before recording that, so a crash may repeat a run but never skips one. Runs
+missed while the cluster was down are merged into one.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ _log = structlog.get_logger("dwd.dr")
 KIND = "schedule"
 RETRY_MS = 60_000
 START_SECONDS = 180.0
-"""A plan may ask a target that hangs. The other schedules wait no longer than this for it."""
+"""Limits how long planning against a hung target can delay the other schedules."""
 SKEW_MS_MAX = 3_600_000
 
 
 @frozen
 class Schedule:
-    """A job that is started again and again. `trouble` says why it was not started when it was due last."""
+    """A recurring job. `trouble` says why its last due run did not start."""
 
     kind: str
     arguments: Mapping[str, str]
@@ -52,14 +52,14 @@ def schedules(dr: DrContext) -> Records[Schedule]:
 async def set_schedule(
     dr: DrContext, name: str, *, kind: str, arguments: Mapping[str, str], timetable: Timetable, asked_by: str
 ) -> Schedule:
-    """Keeps a schedule in place of the one of that name. Raises InvalidArgument for a timetable that names no time."""
+    """Creates or replaces a schedule. Raises InvalidArgument for an invalid timetable."""
     now = dr.clock.unix_ms()
     due = timetable.next_after(now)
-    made = Schedule(
+    schedule = Schedule(
         kind=kind, arguments=dict(arguments), timetable=timetable, asked_by=asked_by, due_unix_ms=due, set_unix_ms=now
     )
-    await schedules(dr).put(name, made)
-    return made
+    await schedules(dr).put(name, schedule)
+    return schedule
 
 
 class Scheduler:
@@ -74,25 +74,25 @@ class Scheduler:
     async def work(self) -> Progress:
         meta = self._dr.meta
         if meta.leads(CONTROL_GROUP) and meta.view.has_records(KIND):
-            async for kept in self._schedules.each():
-                if (changed := await self._turn(kept)) != kept.value:
-                    await self._schedules.put(kept.name, changed, expected=kept.revision)
+            async for record in self._schedules.each():
+                if (changed := await self._advance_schedule(record)) != record.value:
+                    await self._schedules.put(record.name, changed, expected=record.revision)
         return Progress.IDLE
 
-    async def _turn(self, kept: Kept[Schedule]) -> Schedule:
-        """Starts a job that is due, and takes back a time that was set by a clock far ahead."""
-        schedule, now = kept.value, self._dr.clock.unix_ms()
+    async def _advance_schedule(self, record: Kept[Schedule]) -> Schedule:
+        """Starts the job if it is due, and corrects a due time set by a clock that ran far ahead."""
+        schedule, now = record.value, self._dr.clock.unix_ms()
         try:
             if schedule.due_unix_ms <= now:
-                return await self._started(kept)
+                return await self._start_job(record)
             if schedule.due_unix_ms > schedule.timetable.next_after(now + SKEW_MS_MAX):
                 return replace(schedule, due_unix_ms=schedule.timetable.next_after(now))
         except InvalidArgument as error:  # this node may lack the time zone
             return replace(schedule, trouble=error.message)
         return schedule
 
-    async def _started(self, kept: Kept[Schedule]) -> Schedule:
-        dr, schedule = self._dr, kept.value
+    async def _start_job(self, record: Kept[Schedule]) -> Schedule:
+        dr, schedule = self._dr, record.value
         now = dr.clock.unix_ms()
         due, trouble = schedule.timetable.next_after(now), "its start window had passed"
         if schedule.timetable.is_open(now):
@@ -110,5 +110,5 @@ class Scheduler:
                 due, trouble = min(due, now + RETRY_MS) if error.retryable else due, error.message
             else:
                 return replace(schedule, due_unix_ms=due, last_job=job, trouble="")
-        _log.warning("scheduled job did not start", schedule=kept.name, reason=trouble)
+        _log.warning("scheduled job did not start", schedule=record.name, reason=trouble)
         return replace(schedule, due_unix_ms=due, trouble=trouble)

@@ -29,7 +29,7 @@ def start(context: FeatureContext) -> None:
         lazy.load_now("dwd.features.backup.wiring:bootstrap_workers")(context)  # a damaged file stops the start
 
     def why_not_ready() -> str:
-        """The first node knows of the restore before the control group does."""
+        """Explains a pending restore, which the first node knows of before the control group does."""
         is_pending = dr.meta.view.topology_or_none() and dr.meta.view.has_records("restore.pending")
         why = lazy.load_now("dwd.features.backup.restore.progress:why_not_ready")(dr) if is_pending else ""
         return why or ("this cluster has not been restored yet" if was_ordered and starts_from_backup(context) else "")

@@ -40,7 +40,7 @@ _REPOS, _POLICIES, _SCHEDULES = (f"{kind}/" for kind in (REPO_KIND, POLICY_KIND,
 
 
 class TakeOverKind:
-    """Takes `repo`, from which the cluster was restored, or `discard`."""
+    """The takeover job. It takes either `repo`, from which the cluster was restored, or `discard`."""
 
     name = KIND
 
@@ -49,7 +49,7 @@ class TakeOverKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         dr, repo = self._dr, arguments.get("repo", "")
-        held = records.paused_summary(one.path for one in await records.paused(dr)) or "nothing"
+        held = records.paused_summary(record.path for record in await records.paused(dr)) or "nothing"
         if arguments == {"discard": "true"}:
             return JobPlan(steps=(DISCARD,), lines=(f"permanently delete what restores left paused: {held}",))
         if arguments.keys() != {"repo"}:
@@ -58,7 +58,7 @@ class TakeOverKind:
         await require_repo(dr, repo)
         if why := why_pending(dr):
             raise Conflict("restore.pending", why, hint="take over after the restore finishes")
-        restored = await self._restoration(repo)
+        restored = await self._find_restoration(repo)
         reader = await self._sources.reader(repo)
         newest, stamp = await reader.latest()
         warnings = ["the old cluster will no longer be able to write to its repositories"]
@@ -86,28 +86,28 @@ class TakeOverKind:
                 await records.discard(job, record)
 
     async def verify(self, job: RunningJob) -> None:
-        if held := records.paused_summary(one.path for one in await records.paused(self._dr)):
+        if held := records.paused_summary(record.path for record in await records.paused(self._dr)):
             raise Conflict(
                 "restore.still_paused",
                 f"another restore left these items paused: {held}",
                 hint="run the take-over again",
             )
         repo = job.arguments.get("repo")
-        job.conclude((await self._restoration(repo)).taken_over if repo else "nothing is paused now")
+        job.conclude((await self._find_restoration(repo)).taken_over if repo else "nothing is paused now")
 
     async def cancelled(self, job: RunningJob) -> None:
         """What was resumed stays."""
 
-    async def _restoration(self, repo: str) -> Restoration:
-        found = [kept.value async for kept in restorations(self._dr).each()]
-        if whole := [one for one in found if one.repo == repo and one.accounts and one.settled]:
+    async def _find_restoration(self, repo: str) -> Restoration:
+        history = [record.value async for record in restorations(self._dr).each()]
+        if whole := [restore for restore in history if restore.repo == repo and restore.accounts and restore.settled]:
             return whole[-1]
         hint = f"run `dwctl restore {repo} --accounts` first, or `dwctl backup repo attach --take-over`"
         raise NotFound("restore.no_record", f"this cluster was not restored from repository {repo}", hint=hint)
 
     async def _connect(self, job: RunningJob) -> None:
         repo = job.arguments["repo"]
-        source = await self._sources.open(await self._restoration(repo), {"repo": repo, "connect": "true"})
+        source = await self._sources.open(await self._find_restoration(repo), {"repo": repo, "connect": "true"})
         for command in Settings(source).connections(await source.control()):
             with suppress(AlreadyExists):
                 await job.control(command)
@@ -117,26 +117,26 @@ class TakeOverKind:
     async def _claim(self, job: RunningJob) -> None:
         """Gives the repository the name that the saved policies know it by."""
         dr, name = self._dr, job.arguments["repo"]
-        if (kept := await repos(dr).find(name)) is None:
+        if (attached := await repos(dr).find(name)) is None:
             return
-        secret = repos(dr).secret(kept)
+        secret = repos(dr).secret(attached)
         for record in await records.paused(dr, Resumed.ON_TAKE_OVER):
             if record.path.startswith(_REPOS) and record.secret == secret:
                 saved = from_json(Repo, record.body)
                 if not saved.read_only:
-                    location = self._location(saved.location, kept.value.location)
+                    location = self._choose_location(saved.location, attached.value.location)
                     await self._become_writer(location, secret)
                     repo = replace(saved, location=location, added_unix_ms=dr.clock.unix_ms())
                     await records.resume(dr, job, replace(record, body=to_json(repo)))
-        others = [one async for one in repos(dr).each() if one.name != name and not one.value.read_only]
-        if any(repos(dr).secret(one) == secret for one in others):
+        others = [entry async for entry in repos(dr).each() if entry.name != name and not entry.value.read_only]
+        if any(repos(dr).secret(entry) == secret for entry in others):
             await remove_repo(dr, name)
         else:
-            await self._become_writer(kept.value.location, secret)
-            await repos(dr).put(name, replace(kept.value, read_only=False), fence=job.fence)
+            await self._become_writer(attached.value.location, secret)
+            await repos(dr).put(name, replace(attached.value, read_only=False), fence=job.fence)
 
-    def _location(self, saved: str, present: str) -> str:
-        """Prefers the old remote for the same place, because the keys that a restore is given need only read."""
+    def _choose_location(self, saved: str, present: str) -> str:
+        """Chooses the saved remote if both point to the same place, since a restore's credentials may be read-only."""
         (old, _, old_path), (new, _, new_path) = saved.partition(":"), present.partition(":")
         rows = [self._dr.meta.view.remote(name) for name in (old, new)]
         same = all(rows) and len({row.endpoint for row in rows if row}) == 1
@@ -147,31 +147,35 @@ class TakeOverKind:
         await (await open_repository(target, secret, scratch=self._dr.scratch)).take_over(self._dr.cluster)
 
     async def _resume(self, job: RunningJob) -> None:
-        """The cursor keeps what operators have to do, from before each record is resumed."""
+        """Resumes paused records and starts backups. Operator tasks are saved in the cursor before each resume."""
         tasks: list[str] = json.loads(job.cursor or b"[]")
         held = await records.paused(self._dr, Resumed.ON_TAKE_OVER)
-        for record in sorted(held, key=lambda one: not one.path.startswith(_REPOS)):
-            resumed, task = await self._prepared(record)
+        for record in sorted(held, key=lambda paused: not paused.path.startswith(_REPOS)):
+            resumed, task = await self._prepare_record(record)
             if task and task not in tasks:
                 tasks.append(task)
                 await job.report(cursor=_cursor(tasks), flush=True)
             await (records.resume(self._dr, job, resumed) if resumed else records.discard(job, record))
-        ends = await self._archive_ends(tasks)
-        names = [kept.name async for kept in policies(self._dr).each()]
+        ends = await self._record_archive_ends(tasks)
+        names = [entry.name async for entry in policies(self._dr).each()]
         for name in names:
-            tasks += await self._first_run(job, name)
+            tasks += await self._start_first_run(job, name)
         if not names:
             tasks.append("no backup policy exists: run `dwctl backup policy set`")
         result = f"this cluster has replaced the old cluster; backup policies: {', '.join(names) or 'none'}"
-        restored = await self._restoration(job.arguments["repo"])
-        said = ("; TO DO: ".join((result, *tasks)), f"the restored state is as of {time_of(restored.recovered)}", *ends)
-        restored = replace(restored, taken_over="; ".join(said)[:RESULT_CHARACTERS_MAX])
+        restored = await self._find_restoration(job.arguments["repo"])
+        lines = (
+            "; TO DO: ".join((result, *tasks)),
+            f"the restored state is as of {time_of(restored.recovered)}",
+            *ends,
+        )
+        restored = replace(restored, taken_over="; ".join(lines)[:RESULT_CHARACTERS_MAX])
         await restorations(self._dr).put(numbered(restored.job), restored, fence=job.fence)
 
-    async def _archive_ends(self, tasks: list[str]) -> list[str]:
+    async def _record_archive_ends(self, tasks: list[str]) -> list[str]:
         """Records where the old archives end, and returns that in words. Adds a task for a failure or a loss."""
-        dr, said = self._dr, list[str]()
-        for name in [kept.name async for kept in repos(dr).each() if not kept.value.read_only]:
+        dr, lines = self._dr, list[str]()
+        for name in [record.name async for record in repos(dr).each() if not record.value.read_only]:
             try:
                 repository = await open_named(dr, name)
                 tasks[:0] = await lost_ends(dr, name, Reader(repository))
@@ -182,10 +186,12 @@ class TakeOverKind:
                 )
                 continue
             old = {last.policy: end for last, end in ends if last.cluster != dr.cluster}
-            said += (f"the old archive of policy {one} in {name} ends at {time_of(end)}" for one, end in old.items())
-        return said
+            lines += (
+                f"the old archive of policy {policy} in {name} ends at {time_of(end)}" for policy, end in old.items()
+            )
+        return lines
 
-    async def _prepared(self, record: SavedRecord) -> tuple[SavedRecord | None, str]:
+    async def _prepare_record(self, record: SavedRecord) -> tuple[SavedRecord | None, str]:
         """Returns the record as it is to be resumed, if at all, and what operators have to do about it."""
         dr, name = self._dr, record.path.partition("/")[2]
         if record.path.startswith(_SCHEDULES):
@@ -212,8 +218,8 @@ class TakeOverKind:
             return replace(record, body=to_json(replace(saved, read_only=True))), task
         return replace(record, body=to_json(saved)), ""
 
-    async def _first_run(self, job: RunningJob, policy: str) -> Sequence[str]:
-        """A continuous policy archives nothing before it has run once."""
+    async def _start_first_run(self, job: RunningJob, policy: str) -> Sequence[str]:
+        """Starts a policy's first backup, which archiving needs. Returns an operator task if that fails."""
         jobs, deadline = self._dr.jobs, self._dr.deadline()
         try:
             await jobs.start(RUN_KIND, {"policy": policy}, asked_by=KIND, deadline=deadline, fence=job.fence)

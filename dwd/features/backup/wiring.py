@@ -65,8 +65,8 @@ async def check_remote(context: FeatureContext, name: str) -> None:
 
 
 async def backup_warning(context: FeatureContext) -> str:
-    """Says what disabling a key cannot do. Repositories that the cluster has forgotten may hold its objects too."""
-    names = ", ".join([kept.name async for kept in repos(dr_context(context)).each()]) or "none"
+    """Warns that disabling a key does not affect backups, including those in unregistered repositories."""
+    names = ", ".join([record.name async for record in repos(dr_context(context)).each()]) or "none"
     return (
         "existing backups are not changed: anyone with a repository identity can still read the objects "
         f"encrypted with this key; repositories of this cluster: {names}"
@@ -75,7 +75,7 @@ async def backup_warning(context: FeatureContext) -> str:
 
 @per_node
 def instant_restores(context: FeatureContext) -> InstantRestores:
-    """Also replaces the node's `LazyRestores`, so that requests release the sources of restores that have ended."""
+    """Builds `InstantRestores` and replaces `LazyRestores`, so that requests release ended restores' sources."""
     dr = dr_context(context)
     dr.objects.restores.port = restores = InstantRestores(Sources(dr))
     return restores

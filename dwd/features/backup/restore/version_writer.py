@@ -43,7 +43,7 @@ VERSIONS_AT_ONCE, VERSIONS_AT_ONCE_MAX = 8, 48
 BLOCKS_AT_ONCE, BLOCKS_AT_ONCE_MAX = 4, 12
 """The bounds of the windows: versions of one batch, and blocks of one version."""
 BLOCK_SECONDS = 120.0
-_PASSING = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
+_TRANSIENT_CODES = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
 
 Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
 
@@ -54,19 +54,21 @@ class VersionWriter:
     def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: ByteBudget) -> None:
         self._source, self._row, self._propose, self._budget = source, row, propose, budget
         self._dr = source.dr
-        self._unnamed: set[StoredBlock] = set()
+        self._uncommitted: set[StoredBlock] = set()
 
     async def fill(self, items: Sequence[Item]) -> None:
         """Restores the items whose version slots are empty."""
-        found = await self._source.inspect(self._row.name, [item.itself for item in items])
-        pairs = zip(items, found, strict=True)
-        await self._place([(item, 0) for item, there in pairs if there.content is None and not there.touched])
+        inspected = await self._source.inspect(self._row.name, [item.itself for item in items])
+        pairs = zip(items, inspected, strict=True)
+        await self._place([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])
 
     async def overwrite(self, items: Sequence[Item]) -> None:
         """Makes the latest saved version of each key the one that clients see."""
         heads = [item for item in items if item.resume]
-        found = await self._source.inspect(self._row.name, [item.latest for item in heads])
-        hiding = (self._source.hidden_by(item, there, self._row) for item, there in zip(heads, found, strict=True))
+        inspected = await self._source.inspect(self._row.name, [item.latest for item in heads])
+        hiding = (
+            self._source.hidden_by(item, latest, self._row) for item, latest in zip(heads, inspected, strict=True)
+        )
         await self._place([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
     async def repair(self, item: Item) -> None:
@@ -78,8 +80,8 @@ class VersionWriter:
             return
         row, placements = self._row, list[VersionPlacement]()
 
-        async def prepare(one: tuple[Item, int]) -> None:
-            placements.append(replace(await self._placement(*one), repairs=repairs))
+        async def prepare(entry: tuple[Item, int]) -> None:
+            placements.append(replace(await self._build_placement(*entry), repairs=repairs))
 
         try:
             await RequestWindow(least=VERSIONS_AT_ONCE, most=VERSIONS_AT_ONCE_MAX).run(due, prepare)
@@ -90,13 +92,13 @@ class VersionWriter:
                 versioning=row.versioning,
                 placements=tuple(placements),
             )
-            await self._name(due[0][0], command, {one.block for one in placements if one.block})
+            await self._commit(due[0][0], command, {placed.block for placed in placements if placed.block})
         finally:
-            if self._unnamed:
-                self._dr.objects.blocks.discard(list(self._unnamed))
-                self._unnamed.clear()
+            if self._uncommitted:
+                self._dr.objects.blocks.discard(list(self._uncommitted))
+                self._uncommitted.clear()
 
-    async def _placement(self, item: Item, over: int) -> VersionPlacement:
+    async def _build_placement(self, item: Item, over: int) -> VersionPlacement:
         content, inline = own_form(self._source, self._row, item)
         target, blocks = Target(self._row, item.slot.key, decode_more(content.headers).storage_class), item.saved.blocks
         block = None
@@ -113,11 +115,11 @@ class VersionWriter:
         dot = staging_dot(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
         arrived = await self._dr.meta.read_group(self._group(item), query, deadline=self._dr.deadline())
-        left = (one for one in laid_out(item.saved) if one[0] >= arrived.offset)
+        left = (entry for entry in laid_out(item.saved) if entry[0] >= arrived.offset)
         last_staged: asyncio.Event | None = None
 
         async def stage(placed: tuple[int, int, SavedBlock]) -> None:
-            """Blocks are fetched side by side, but the shard takes them only in order."""
+            """Stages one block. Blocks are fetched concurrently, but the shard accepts them only in order."""
             nonlocal last_staged
             (_, part, saved), previous = placed, last_staged
             staged = last_staged = asyncio.Event()
@@ -135,7 +137,7 @@ class VersionWriter:
             )
             if previous is not None:
                 _ = await previous.wait()
-            await self._name(item, StageSaved(job=job, piece=piece), {piece.block})
+            await self._commit(item, StageSaved(job=job, piece=piece), {piece.block})
             staged.set()
 
         await RequestWindow(least=BLOCKS_AT_ONCE, most=BLOCKS_AT_ONCE_MAX).run(left, stage)
@@ -145,18 +147,18 @@ class VersionWriter:
         async with self._budget.holding(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
             piece = await fetch(self._source, block)
             stored = await payload_codec.store_piece(dr.objects, target, piece, deadline=dr.deadline(BLOCK_SECONDS))
-            self._unnamed.add(stored)
+            self._uncommitted.add(stored)
         return stored
 
-    async def _name(self, item: Item, command: ShardCommand, blocks: set[StoredBlock]) -> None:
+    async def _commit(self, item: Item, command: ShardCommand, blocks: set[StoredBlock]) -> None:
         """Proposes a command. Releases its blocks only if the command certainly had no effect."""
-        self._unnamed -= blocks
+        self._uncommitted -= blocks
         try:
             await self._propose(self._group(item), command)
         except DwError as error:
             if not may_have_happened(error) and not isinstance(error, LeaseLost):
-                self._unnamed |= blocks
-            if isinstance(error, Conflict) and error.code in _PASSING:
+                self._uncommitted |= blocks
+            if isinstance(error, Conflict) and error.code in _TRANSIENT_CODES:
                 raise Unavailable(error.code, error.message) from error
             raise
 
@@ -199,8 +201,8 @@ async def awaited(source: Source, batches: AsyncIterator[list[Item]], version: i
     shown: Content | None = None
     async for batch in batches:
         if items := [item for item in batch if not item.left_out and (any_name or item.slot.name == version)]:
-            *found, latest = await source.inspect(items[0].bucket, [*(item.itself for item in items), items[0].latest])
-            due = (item for item, one in zip(items, found, strict=True) if one.content is None and not one.touched)
+            *slots, latest = await source.inspect(items[0].bucket, [*(item.itself for item in items), items[0].latest])
+            due = (item for item, slot in zip(items, slots, strict=True) if slot.content is None and not slot.touched)
             newest = max(filter(None, (newest, *due)), key=lambda item: item.content.modified, default=None)
             shown = latest.content
     return None if newest and any_name and shown and shown.modified > newest.content.modified else newest
@@ -221,7 +223,9 @@ async def leading(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
 async def _marker_for(source: Source, unsaved: Item) -> Item:
     """Returns a delete marker just older than the version, so that another backup can still restore it as current."""
     name, stamp = unsaved.saved.name, unsaved.content.modified
-    taken = [one async for one in source.view.versions_of(name.bucket, name.key) if one.content.modified == stamp - 1]
+    taken = [
+        saved async for saved in source.view.versions_of(name.bucket, name.key) if saved.content.modified == stamp - 1
+    ]
     content = Content(size=0, etag="", modified=Stamp(stamp + 1 if taken else stamp - 1), marker=True)
     slot = replace(unsaved.slot, name=content.modified)
     return Item(saved=SavedVersion(name=name, content=content), bucket=unsaved.bucket, slot=slot, content=content)

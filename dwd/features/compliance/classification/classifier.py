@@ -65,7 +65,7 @@ class _Stored:
 
 
 class Classifier:
-    """With `preview` it says what would change, and changes nothing.
+    """Edits classifications. With `preview`, it only reports what would change.
 
     Every change raises NotFound objects.no_such_bucket, and Unavailable while an upgrade is under way.
     """
@@ -80,18 +80,18 @@ class Classifier:
             raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="specify an existing bucket")
         if bucket:
             return {bucket: (await self._stored(bucket)).value}
-        await self._context.meta.refresh_view(deadline=self._soon())
-        kept = {one.name: one.value async for one in self._records.each() if one.name != ALL_BUCKETS}
+        await self._context.meta.refresh_view(deadline=self._deadline())
+        deleted = {record.name: record.value async for record in self._records.each() if record.name != ALL_BUCKETS}
         view = self._context.meta.view
-        found = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))
-        return (kept if self._has_records() else {}) | dict(await in_turns(collect(found, 16)))
+        existing = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))
+        return (deleted if self._has_records() else {}) | dict(await in_turns(collect(existing, 16)))
 
     async def for_all_buckets(self) -> Classification:
         """Returns the retentions and legal holds that a bucket inherits with their class."""
         return changes.adopting((await self._stored(ALL_BUCKETS)).value, (await self.classified()).values())
 
     async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
-        """Raises as `changes.labelled` does."""
+        """Sets or removes the class of the selected objects. Raises as `changes.labelled` does."""
         _ = await self.classified(bucket)  # refuses a name that is no bucket's
         cluster = await self.for_all_buckets()
 
@@ -101,7 +101,10 @@ class Classifier:
         return await self._change([bucket], edit)
 
     async def retain(self, bucket: str, retention: Retention, *, shorten: bool) -> list[Change]:
-        """Raises SafetyRefused classification.shortening; NotFound classification.nothing_classified."""
+        """Sets a class's retention in one bucket, or in all.
+
+        Raises SafetyRefused classification.shortening, and NotFound classification.nothing_classified.
+        """
 
         def edit(old: Classification) -> Classification:
             if changes.shortens(old, retention) and not shorten:
@@ -109,44 +112,44 @@ class Classifier:
                 raise SafetyRefused("classification.shortening", message, hint="pass --shorten and --reason")
             return changes.with_retention(old, retention)
 
-        return await self._change(await self._having(retention.data_class, bucket), edit, everywhere=not bucket)
+        return await self._change(await self._find_buckets(retention.data_class, bucket), edit, everywhere=not bucket)
 
     async def place(self, bucket: str, hold: Hold) -> list[Change]:
-        """Raises NotFound classification.nothing_classified."""
-        buckets = await self._having(hold.data_class, bucket)
+        """Places a legal hold in one bucket, or in all. Raises NotFound classification.nothing_classified."""
+        buckets = await self._find_buckets(hold.data_class, bucket)
         return await self._change(buckets, lambda old: changes.with_hold(old, hold), everywhere=not bucket)
 
     async def release(self, name: str) -> list[Change]:
-        """Raises NotFound classification.no_such_hold."""
-        held = [bucket for bucket, one in (await self.classified()).items() if name in {h.name for h in one.holds}]
-        if not held and name not in {one.name for one in (await self.for_all_buckets()).holds}:
+        """Releases a legal hold everywhere. Raises NotFound classification.no_such_hold."""
+        held = [bucket for bucket, rules in (await self.classified()).items() if name in {h.name for h in rules.holds}]
+        if not held and name not in {hold.name for hold in (await self.for_all_buckets()).holds}:
             message = f"legal hold {name[:64]!r} not found"
             raise NotFound("classification.no_such_hold", message, hint="see `dwctl compliance classes`")
         return await self._change(held, lambda old: changes.without_hold(old, name), everywhere=True)
 
-    async def _having(self, data_class: DataClass, bucket: str) -> list[str]:
-        """A retention for all buckets can be changed also while no bucket has its class."""
-        found = [name for name, one in (await self.classified(bucket)).items() if data_class in one.possible()]
-        if not found and (bucket or not (await self.for_all_buckets()).seconds_of(data_class)):
+    async def _find_buckets(self, data_class: DataClass, bucket: str) -> list[str]:
+        """Returns the buckets with the class. Raises NotFound if none, unless a cluster-wide retention applies."""
+        buckets = [name for name, rules in (await self.classified(bucket)).items() if data_class in rules.possible()]
+        if not buckets and (bucket or not (await self.for_all_buckets()).seconds_of(data_class)):
             raise NotFound(
                 "classification.nothing_classified",
                 f"nothing {f'in bucket {bucket} ' if bucket else ''}has the class {data_class}",
                 hint=f"run `dwctl compliance classify {bucket or 'BUCKET'} {data_class}` first",
             )
-        return found
+        return buckets
 
     async def _change(self, buckets: Sequence[str], edit: Edit, *, everywhere: bool = False) -> list[Change]:
         require_known(self._context, VERSION)
-        judged = [(await self._judge(bucket, edit))[0] for bucket in buckets]
+        planned = [(await self._plan_change(bucket, edit))[0] for bucket in buckets]
         if everywhere:
             _ = edit(await self.for_all_buckets())
         if self._preview:
-            return judged
+            return planned
         if self._has_records():
             await self._adopt()
             if everywhere:
-                _ = await self._make(ALL_BUCKETS, edit)
-        return [replace(one, after=await self._make(one.bucket, edit)) for one in judged]
+                _ = await self._apply_edit(ALL_BUCKETS, edit)
+        return [replace(change, after=await self._apply_edit(change.bucket, edit)) for change in planned]
 
     async def _adopt(self) -> None:
         """Copies into the cluster's record what an earlier release stored only in buckets, before a change drops it."""
@@ -158,7 +161,7 @@ class Classifier:
 
         await until_uncontended("the retentions and holds for all buckets", attempt)
 
-    async def _judge(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
+    async def _plan_change(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
         old = await self._stored(bucket)
         after = edit(old.value)
         if after.keeps and self._context.meta.view.pact(bucket):
@@ -166,13 +169,13 @@ class Classifier:
         gains_lock = after.keeps and old.row is not None and not old.row.object_lock
         return Change(bucket=bucket, before=old.value, after=after, gains_lock=gains_lock), old
 
-    async def _make(self, bucket: str, edit: Edit) -> Classification:
+    async def _apply_edit(self, bucket: str, edit: Edit) -> Classification:
         context = self._context
         for _ in range(ATTEMPTS):
-            change, old = await self._judge(bucket, edit)
+            change, old = await self._plan_change(bucket, edit)
             if change.gains_lock:
-                await keep_document(context, bucket, VERSIONING, ENABLED, deadline=self._soon())
-                await keep_document(context, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._soon())
+                await keep_document(context, bucket, VERSIONING, ENABLED, deadline=self._deadline())
+                await keep_document(context, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
             try:  # also where nothing changes: an earlier try may not have reached all shards
                 await self._write(change, old)
             except Conflict as error:
@@ -189,26 +192,28 @@ class Classifier:
     async def _write(self, change: Change, old: _Stored) -> None:
         name, new = change.bucket, encode_classification(change.after)
         if old.row is not None:
-            await keep_document(self._context, name, CLASSIFICATION, new, replaces=old.document, deadline=self._soon())
+            await keep_document(
+                self._context, name, CLASSIFICATION, new, replaces=old.document, deadline=self._deadline()
+            )
         else:  # control removes a record that has become empty
             await self._records.put(name, change.after, expected=old.revision)
             changed(
                 f"{CLASSIFICATION} of {name}",
-                *(changes.differences(UNCLASSIFIED, one) for one in (old.value, change.after)),
+                *(changes.differences(UNCLASSIFIED, rules) for rules in (old.value, change.after)),
             )
 
     async def _stored(self, name: str) -> _Stored:
-        kept = await self._records.find(name) if self._has_records() else None
-        if kept is not None:
-            return _Stored(value=kept.value, revision=kept.revision)
+        record = await self._records.find(name) if self._has_records() else None
+        if record is not None:
+            return _Stored(value=record.value, revision=record.revision)
         if name == ALL_BUCKETS:
             return _Stored(value=UNCLASSIFIED)
-        row = await fresh_bucket(self._context, name, deadline=self._soon())
-        document = await kept_document(self._context, name, CLASSIFICATION, deadline=self._soon())
+        row = await fresh_bucket(self._context, name, deadline=self._deadline())
+        document = await kept_document(self._context, name, CLASSIFICATION, deadline=self._deadline())
         return _Stored(value=decode_classification(document), row=row, document=document)
 
     def _has_records(self) -> bool:
         return self._context.meta.version(CONTROL_GROUP) >= RECORDS_VERSION
 
-    def _soon(self) -> float:
+    def _deadline(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS

@@ -1,4 +1,4 @@
-"""Checks the cluster's keys against the policy on cryptography, and tells what each library in this process is."""
+"""Checks key ages against the cryptography policy, and describes this process's crypto libraries."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class LibraryFacts:
 
 
 class KeyAges:
-    """Everything comes from this node's copy of control. `certificate` tells the life of this node's."""
+    """Computes key ages from this node's control state. `certificate` returns the node certificate's validity."""
 
     def __init__(self, meta: MetaClient, clock: Clock, certificate: Callable[[], Life]) -> None:
         self._meta, self._clock, self._certificate = meta, clock, certificate
@@ -67,8 +67,8 @@ class KeyAges:
         if (key := view.oldest_access_key()) is not None:
             yield _age_of(key, now)
         yield self.of_certificate()
-        operators = [one for one in view.operators().operators if one.standing is Standing.ENABLED]
-        if last := max(operators, key=lambda one: one.expires_unix_ms, default=None):
+        operators = [operator for operator in view.operators().operators if operator.standing is Standing.ENABLED]
+        if last := max(operators, key=lambda operator: operator.expires_unix_ms, default=None):
             days = max(0, last.expires_unix_ms - now) // DAY_MS
             yield Age(kind=KeyKind.CERTIFICATE, name=f"of operator {last.name}", days=days)
 
@@ -77,7 +77,7 @@ class KeyAges:
         return Age(kind=KeyKind.CERTIFICATE, name="of a node", days=(life.ends_unix_ms - life.begins_unix_ms) // DAY_MS)
 
     def check(self, request: Request) -> None:
-        """A check of the doors: where ISO 27001 holds, it refuses an access key that is too old."""
+        """Rejects a request whose access key is too old, where ISO 27001 is enabled."""
         if request.door in _WITH_KEYS and request.credential:
             key = self._meta.view.access_key(request.credential).key
             if key is not None:
@@ -94,7 +94,7 @@ class KeyAges:
 
 
 def libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
-    """`provider` is that of Python's OpenSSL. No other library is said to use it, for that cannot be seen."""
+    """Describes the crypto libraries. `provider` belongs to Python's OpenSSL; its use by others is undetectable."""
     import cryptography  # noqa: PLC0415 - only this verb needs their versions
     import grpc  # noqa: PLC0415
     from cryptography.hazmat.backends.openssl import backend  # noqa: PLC0415

@@ -1,4 +1,4 @@
-"""What the detectors propose, kept until somebody decides. A proposal never holds the text that was matched."""
+"""Stores the detectors' proposed classes until an operator decides. Proposals never hold the matched text."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from dwd.meta.records import Records
 
 KIND = "class.proposal"
 KEPT_MAX = 500
-"""With so many open and dismissed proposals, no more are made."""
+"""The limit on open and dismissed proposals together."""
 PREFIX_CHARACTERS_MAX = 64
 KEY_CHARACTERS_MAX = 128
 
@@ -59,7 +59,7 @@ class Proposals:
         self._records = Records(KIND, Proposal, meta=meta, clock=clock)
 
     async def offer(self, proposal: Proposal) -> None:
-        """Keeps it, unless it is known or there are too many. Then it asks nobody."""
+        """Stores a proposal, unless this node's control state shows that it exists or that there are too many."""
         known = self._view.records(f"{KIND}/")
         if len(known) < KEPT_MAX and f"{KIND}/{proposal.name}" not in {row.path for row in known}:
             try:
@@ -70,15 +70,15 @@ class Proposals:
 
     async def all(self) -> list[Proposal]:
         """Returns those whose buckets exist, the oldest first."""
-        found = [kept.value async for kept in self._records.each() if self._view.bucket(kept.value.bucket)]
-        return sorted(found, key=lambda one: one.seen_unix_ms)
+        proposals = [record.value async for record in self._records.each() if self._view.bucket(record.value.bucket)]
+        return sorted(proposals, key=lambda proposal: proposal.seen_unix_ms)
 
     async def require(self, name: str) -> Proposal:
         """Raises NotFound classification.no_such_proposal."""
-        if (kept := await self._records.find(name[:64])) is None:
+        if (record := await self._records.find(name[:64])) is None:
             message = f"proposal {name[:64]!r} not found"
             raise NotFound("classification.no_such_proposal", message, hint="see `dwctl compliance proposal list`")
-        return kept.value
+        return record.value
 
     async def close(self, proposal: Proposal, *, dismissed_by: str = "") -> None:
         """Removes an accepted proposal, or marks a dismissed one. Those of deleted buckets go at the same time."""
@@ -86,4 +86,4 @@ class Proposals:
             await self._records.put(proposal.name, replace(proposal, dismissed_by=dismissed_by))
         else:
             await self._records.remove(proposal.name)
-        await self._records.trim(0, spare=lambda one: self._view.bucket(one.bucket) is not None)
+        await self._records.trim(0, spare=lambda stored: self._view.bucket(stored.bucket) is not None)

@@ -57,13 +57,13 @@ _NONE = WriteRules()
 
 def write_rules_of(stored: Stored, bucket: str) -> WriteRules:
     frameworks = frameworks_of(stored, bucket)
-    found = WriteRules(
+    rules = WriteRules(
         needs_class=Framework.SOC2 in frameworks,
         refuses_cards=Framework.PCI in frameworks,
         allowed=ALLOWED_NUMBERS.of(stored, bucket=bucket) or (),
         detect_percent=DETECT_PERCENT.of(stored, bucket=bucket),
     )
-    return _NONE if found == _NONE else found
+    return _NONE if rules == _NONE else rules
 
 
 def require_class(rules: WriteRules, bucket: str, classes: Classes) -> None:
@@ -133,9 +133,9 @@ class WriteScreen:
         stored = self._view.topology()
         if stored is not self._stored or len(self._known) >= CACHED_MAX:
             self._stored, self._known = stored, {}
-        if (found := self._known.get(bucket)) is None:
-            found = self._known[bucket] = write_rules_of(stored, bucket)
-        return found
+        if (rules := self._known.get(bucket)) is None:
+            rules = self._known[bucket] = write_rules_of(stored, bucket)
+        return rules
 
     def _offer(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
         if len(self._samples) < SAMPLES_AT_ONCE:
@@ -146,16 +146,16 @@ class WriteScreen:
 
     async def _examine(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
         work = partial(detect, sample, whole=len(sample) < SAMPLE_BYTES, allowed=rules.allowed)
-        found = await asyncio.get_running_loop().run_in_executor(self._threads, work)
+        matches = await asyncio.get_running_loop().run_in_executor(self._threads, work)
         try:
-            for detector, data_class in found.items():
+            for detector, data_class in matches.items():
                 if lowers(frozenset({data_class}), self._classes(bucket, key, headers)):
                     await self._proposals.offer(proposal_for(bucket, key, data_class, detector, self._clock.unix_ms()))
         except DwError as error:
             _log.info("failed to store a data class proposal", bucket=bucket, code=error.code)
 
 
-class _Passing:
+class _InspectedBody:
     """A body that is inspected as it streams."""
 
     def __init__(self, body: Body) -> None:
@@ -169,7 +169,7 @@ class _Passing:
         return self._body.checksum()
 
 
-class _ScannedBody(_Passing):
+class _ScannedBody(_InspectedBody):
     def __init__(self, body: Body, scanner: CardScanner, threads: Executor, *, part: bool) -> None:
         super().__init__(body)
         self._scanner, self._threads, self._part = scanner, threads, part
@@ -192,7 +192,7 @@ class _ScannedBody(_Passing):
             _refuse(scanner.end(), "content")
 
 
-class _SampledBody(_Passing):
+class _SampledBody(_InspectedBody):
     def __init__(self, body: Body, offer: Callable[[bytes], None]) -> None:
         super().__init__(body)
         self._offer = offer

@@ -48,34 +48,36 @@ DISPOSALS_MAX = 1_000
 
 
 class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
     async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
         classifier, view = self._classifier(), self._context.meta.view
-        found = await classifier.classified(request.bucket)
+        classified = await classifier.classified(request.bucket)
         cluster = bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.for_all_buckets())
         reply = pb.ListClassesReply(retentions=cluster.retentions, holds=cluster.holds)
-        for one, row in await converted((bucket_classes(*one), view.bucket(one[0])) for one in found.items()):
-            (reply.buckets if row else reply.deleted_buckets).append(one)
+        for entry, row in await converted(
+            (bucket_classes(*entry), view.bucket(entry[0])) for entry in classified.items()
+        ):
+            (reply.buckets if row else reply.deleted_buckets).append(entry)
         return reply
 
     async def Classify(self, request: pb.ClassifyRequest, context: Context) -> pb.ClassChanges:
         changes = await self._classify(self._classifier(), request, context)
-        return await self._reported(changes, request.reason, context, protects=not request.lower)
+        return await self._report_changes(changes, request.reason, context, protects=not request.lower)
 
     async def SetClassRetention(self, request: pb.SetClassRetentionRequest, context: Context) -> pb.ClassChanges:
         changes = await self._retain(self._classifier(), request)
-        return await self._reported(changes, request.reason, context, protects=not request.shorten)
+        return await self._report_changes(changes, request.reason, context, protects=not request.shorten)
 
     async def PlaceLegalHold(self, request: pb.PlaceLegalHoldRequest, context: Context) -> pb.ClassChanges:
-        return await self._reported(await self._place(self._classifier(), request, context), request.reason, context)
+        return await self._report_changes(
+            await self._place(self._classifier(), request, context), request.reason, context
+        )
 
     async def ReleaseLegalHold(self, request: pb.ReleaseLegalHoldRequest, context: Context) -> pb.ClassChanges:
         check_reason(request.reason)
-        return await self._reported(
+        return await self._report_changes(
             await self._classifier().release(request.name), request.reason, context, protects=False
         )
 
@@ -96,8 +98,8 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def ListClassProposals(
         self, request: pb.ListClassProposalsRequest, context: Context
     ) -> pb.ListClassProposalsReply:
-        found = [one for one in await self._proposals().all() if request.dismissed or not one.dismissed_by]
-        return pb.ListClassProposalsReply(proposals=map(class_proposal, found))
+        proposals = [entry for entry in await self._proposals().all() if request.dismissed or not entry.dismissed_by]
+        return pb.ListClassProposalsReply(proposals=map(class_proposal, proposals))
 
     async def DecideClassProposal(self, request: pb.DecideClassProposalRequest, context: Context) -> pb.ClassChanges:
         proposals = self._proposals()
@@ -105,15 +107,15 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         if not request.accept:
             await proposals.close(proposal, dismissed_by=str(peer_of(context)))
             return pb.ClassChanges()
-        at = Selector(prefix=proposal.prefix)
-        changes = await self._classifier().label(proposal.bucket, at, proposal.data_class, lower=False)
+        selector = Selector(prefix=proposal.prefix)
+        changes = await self._classifier().label(proposal.bucket, selector, proposal.data_class, lower=False)
         await proposals.close(proposal)
-        return await self._reported(changes, f"proposal {proposal.name}", context)
+        return await self._report_changes(changes, f"proposal {proposal.name}", context)
 
     async def ListDisposals(self, request: pb.ListDisposalsRequest, context: Context) -> pb.ListDisposalsReply:
         newest: list[pb.DisposalCertificate] = []
-        async for one in self._certificates().each():
-            newest.append(disposal_certificate(one, whole=False))
+        async for certificate in self._certificates().each():
+            newest.append(disposal_certificate(certificate, whole=False))
             if len(newest) == 2 * DISPOSALS_MAX:
                 newest = heapq.nlargest(DISPOSALS_MAX, newest, key=attrgetter("issued_unix_ms"))
         return pb.ListDisposalsReply(disposals=heapq.nlargest(DISPOSALS_MAX, newest, key=attrgetter("issued_unix_ms")))
@@ -154,19 +156,19 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         )
         return await classifier.place(request.bucket, hold)
 
-    async def _reported(
+    async def _report_changes(
         self, changes: Sequence[Change], reason: str, context: Context, *, protects: bool = True
     ) -> pb.ClassChanges:
         """Records an event for each bucket that changed."""
-        for one in (one for one in changes if one.before != one.after):
-            gains, losses = differences(one.before, one.after), differences(one.after, one.before)
+        for change in (change for change in changes if change.before != change.after):
+            gains, losses = differences(change.before, change.after), differences(change.after, change.before)
             what = " and ".join(filter(None, (gains and f"gained {gains}", losses and f"lost {losses}")))
             event = RecordEvent(
                 kind="class.changed",
                 text=mask_card_numbers(
-                    f"Bucket {one.bucket} {what}" + (f": {without_secrets(reason)}" if reason else "")
+                    f"Bucket {change.bucket} {what}" + (f": {without_secrets(reason)}" if reason else "")
                 ),
-                about=(subjects.bucket(one.bucket),),
+                about=(subjects.bucket(change.bucket),),
                 by=str(peer_of(context)),
             )
             await record(self._context.meta, event, deadline=self._context.deadline())
@@ -176,12 +178,12 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         return reply
 
     def _regions_warning(self, changes: Sequence[Change]) -> list[str]:
-        """A hold takes effect here without the other regions, so that a lost one cannot prevent it."""
+        """Warns that other regions may lag. A hold does not wait for them, so a lost region cannot block it."""
         view = self._context.meta.view
         if (federation := view.federation()) is None:
             return []
-        kept = [view.replication(one.bucket) for one in changes if one.after.keeps]
-        names = [peer.name for peer in federation.peers() if any(one.holds(peer) for one in kept)]
+        replications = [view.replication(change.bucket) for change in changes if change.after.keeps]
+        names = [peer.name for peer in federation.peers() if any(rule.holds(peer) for rule in replications)]
         warning = (
             f"the data can still be deleted in {first_few(names)} until this change is replicated there, and "
             "a partitioned region receives it only after it reconnects; check with `dwctl compliance classes` "
@@ -201,39 +203,43 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
 
 async def crypto_status(context: FeatureContext) -> pb.CryptoStanding:
     """Reports whether a node meets the policy on cryptography."""
-    reported = {(one.section, one.key): one.value for one in context.settings()}
+    reported = {(setting.section, setting.key): setting.value for setting in context.settings()}
     ages = KeyAges(context.meta, context.clock, lambda: context.certificate().life)
-    check_status = await asyncio.to_thread(_of_process)
+    check_status = await asyncio.to_thread(_describe_process_crypto)
     check_status.node, check_status.fips_mode = reported["node", "name"], reported["crypto", "fips"] == "true"
     check_status.ages.extend(
-        pb.KeyAge(kind=one.kind, name=one.name, days=max(0, one.days), days_max=AGE_DAYS_MAX[one.kind])
-        for one in ages.oldest()
+        pb.KeyAge(kind=age.kind, name=age.name, days=max(0, age.days), days_max=AGE_DAYS_MAX[age.kind])
+        for age in ages.oldest()
     )
     return check_status
 
 
-def _of_process() -> pb.CryptoStanding:
+def _describe_process_crypto() -> pb.CryptoStanding:
     provider = OpenSsl().provider()
     return pb.CryptoStanding(
         fips_provider=f"{provider.name} {provider.version}" if provider else "",
         failed_answers=failed_answers(),
         tls_version_min=TLS_VERSION_MIN,
-        tls_suites=[one["name"] for one in server_context().get_ciphers()],
+        tls_suites=[cipher["name"] for cipher in server_context().get_ciphers()],
         libraries=[
-            pb.CryptoLibrary(name=one.library, version=one.version, serves=one.serves, in_fips_provider=one.in_provider)
-            for one in libraries(provider)
+            pb.CryptoLibrary(name=lib.library, version=lib.version, serves=lib.serves, in_fips_provider=lib.in_provider)
+            for lib in libraries(provider)
         ],
         algorithms=[
             pb.CryptoAlgorithm(
-                name=one.name, use=one.use, libraries=one.libraries, fips_approved=one.approved, protects=one.protects
+                name=algorithm.name,
+                use=algorithm.use,
+                libraries=algorithm.libraries,
+                fips_approved=algorithm.approved,
+                protects=algorithm.protects,
             )
-            for one in ALGORITHMS
+            for algorithm in ALGORITHMS
         ],
     )
 
 
 def selector_of(label: pb.ClassLabel) -> Selector:
-    """Raises InvalidArgument."""
+    """Parses a label's prefix and tag. Raises InvalidArgument."""
     name, equals, value = label.tag.partition("=")
     if label.tag and not equals:
         raise InvalidArgument("classification.tag", "the tag has no value", hint="use the form --tag kind=chart")
@@ -244,18 +250,18 @@ def bucket_classes(bucket: str, found: Classification) -> pb.BucketClasses:
     return pb.BucketClasses(
         bucket=bucket,
         labels=[
-            pb.ClassLabel(data_class=one.data_class, prefix=one.prefix, tag="=".join(one.tag or ()))
-            for one in found.labels
+            pb.ClassLabel(data_class=label.data_class, prefix=label.prefix, tag="=".join(label.tag or ()))
+            for label in found.labels
         ],
-        retentions=[pb.ClassRetention(**asdict(one)) for one in found.retentions],
-        holds=[pb.LegalHold(**asdict(one)) for one in found.holds],
+        retentions=[pb.ClassRetention(**asdict(retention)) for retention in found.retentions],
+        holds=[pb.LegalHold(**asdict(hold)) for hold in found.holds],
     )
 
 
 def class_changes(changes: Sequence[Change]) -> pb.ClassChanges:
     return pb.ClassChanges(
-        buckets=[bucket_classes(one.bucket, one.after) for one in changes],
-        gain_lock=[one.bucket for one in changes if one.gains_lock],
+        buckets=[bucket_classes(change.bucket, change.after) for change in changes],
+        gain_lock=[change.bucket for change in changes if change.gains_lock],
     )
 
 

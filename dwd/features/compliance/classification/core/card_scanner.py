@@ -1,4 +1,4 @@
-"""Finds card numbers in a stream, wherever its pieces happen to end."""
+"""Finds card numbers in a stream, even across chunk boundaries."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.base.units import KIB
 from dwd.objects.screen_port import EDGE_BYTES
 
 PIECE_BYTES = 32 * KIB
-"""One search holds the interpreter's lock, so it gets no more than this."""
+"""The most bytes in one search, because a search holds the GIL."""
 
 if EDGE_BYTES < CHARACTERS_MAX + 2 * CONTEXT:
     raise InvariantViolation("the edge of a part must fit a card number and its surrounding bytes")
@@ -26,18 +26,18 @@ class CardScanner:
         self._allowed = frozenset(allowed)
         self._tail = b""
         self._cut = False
-        """Something stands before the tail."""
+        """Whether other bytes precede the tail."""
 
     def feed(self, data: bytes | bytearray | memoryview) -> str:
-        for at in range(0, len(data), PIECE_BYTES):
-            window = self._tail + bytes(data[at : at + PIECE_BYTES])
-            if found := self._search(window, len(window) - CONTEXT):
-                return found
+        for offset in range(0, len(data), PIECE_BYTES):
+            window = self._tail + bytes(data[offset : offset + PIECE_BYTES])
+            if number := self._search(window, len(window) - CONTEXT):
+                return number
             self._tail, self._cut = window[-EDGE_BYTES:], self._cut or len(window) > EDGE_BYTES
         return ""
 
     def skip(self) -> None:
-        """Says that unseen bytes come next. Digits that touch them may belong to something longer, and do not count."""
+        """Marks a gap in the stream. Digits next to it may belong to a longer number, so they are ignored."""
         self._tail, self._cut = b"", True
 
     def end(self) -> str:

@@ -1,4 +1,4 @@
-"""Works out what a bucket's classification becomes, and refuses what must not be."""
+"""Computes and validates changes to a bucket's classification."""
 
 from __future__ import annotations
 
@@ -43,15 +43,15 @@ class Selector:
 
 
 def labelled(old: Classification, at: Selector, data_class: DataClass | None, *, lower: bool) -> Classification:
-    """Returns the classification with that class in the place of those that the selector had; None takes them away.
+    """Replaces the selector's classes with `data_class`, or removes them if it is None.
 
-    PHI and PCI add to each other unless `lower` is said. Raises InvalidArgument classification.too_many; SafetyRefused
-    classification.lowering, classification.held.
+    PHI and PCI accumulate unless `lower` is set. Raises InvalidArgument classification.too_many, and SafetyRefused
+    classification.lowering or classification.held.
     """
     adds = data_class in REGULATED and not lower
-    stay = tuple(one for one in old.labels if not at.selects(one) or (adds and one.data_class in REGULATED))
+    stay = tuple(label for label in old.labels if not at.selects(label) or (adds and label.data_class in REGULATED))
     given = () if data_class is None else (Label(data_class=data_class, prefix=at.prefix, tag=at.tag),)
-    labels = tuple(sorted({*stay, *given}, key=lambda one: (one.prefix, one.tag or (), one.data_class)))
+    labels = tuple(sorted({*stay, *given}, key=lambda label: (label.prefix, label.tag or (), label.data_class)))
     if len(labels) > max(LABELS_MAX, len(old.labels)):  # a merge of regions may have left more
         message = f"a bucket can have at most {LABELS_MAX} labels"
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
@@ -70,26 +70,26 @@ def labelled(old: Classification, at: Selector, data_class: DataClass | None, *,
             hint="as an admin, pass --lower and --reason",
         )
     present = new.possible()
-    return replace(new, retentions=tuple(one for one in old.retentions if one.data_class in present))
+    return replace(new, retentions=tuple(rule for rule in old.retentions if rule.data_class in present))
 
 
 def inheriting(old: Classification, new: Classification, others: Iterable[Classification]) -> Classification:
-    """Gives the classes that the bucket has gained what other buckets keep everywhere."""
+    """Applies the cluster-wide retentions and holds in `others` to the classes that the bucket has gained."""
     gained = new.possible() - old.possible()
-    for other in others:
-        for retention in other.retentions:
+    for source in others:
+        for retention in source.retentions:
             if retention.everywhere and retention.data_class in gained:
                 new = (
                     with_retention(new, retention) if retention.seconds > new.seconds_of(retention.data_class) else new
                 )
-        for hold in other.holds:
+        for hold in source.holds:
             new = with_hold(new, hold) if hold.everywhere and hold.data_class in gained else new
     return new
 
 
 def with_retention(old: Classification, retention: Retention) -> Classification:
-    """A retention of 0 seconds takes that of its class away."""
-    others = tuple(one for one in old.retentions if one.data_class is not retention.data_class)
+    """Sets a class's retention, or removes it if it is 0 seconds."""
+    others = tuple(rule for rule in old.retentions if rule.data_class is not retention.data_class)
     return replace(old, retentions=(*others, retention) if retention.seconds else others)
 
 
@@ -98,8 +98,8 @@ def shortens(old: Classification, retention: Retention) -> bool:
 
 
 def with_hold(old: Classification, hold: Hold) -> Classification:
-    """A hold of that name and class stays as it was placed. Raises InvalidArgument where there are too many."""
-    if any((one.name, one.data_class) == (hold.name, hold.data_class) for one in old.holds):
+    """Adds a hold, unless one of that name and class exists. Raises InvalidArgument beyond HOLDS_MAX."""
+    if any((placed.name, placed.data_class) == (hold.name, hold.data_class) for placed in old.holds):
         return old
     if len(old.holds) >= HOLDS_MAX:
         raise InvalidArgument(
@@ -109,23 +109,23 @@ def with_hold(old: Classification, hold: Hold) -> Classification:
 
 
 def without_hold(old: Classification, name: str) -> Classification:
-    return replace(old, holds=tuple(one for one in old.holds if one.name != name))
+    return replace(old, holds=tuple(hold for hold in old.holds if hold.name != name))
 
 
 def adopting(cluster: Classification, buckets: Collection[Classification]) -> Classification:
-    """Adds to the cluster's record what only buckets keep for all buckets. Below version 19 there is no record."""
-    retentions = (one for bucket in buckets for one in bucket.retentions if not cluster.seconds_of(one.data_class))
-    known = {(one.name, one.data_class) for one in cluster.holds}
-    holds = (one for bucket in buckets for one in bucket.holds if (one.name, one.data_class) not in known)
-    found = Classification(
-        retentions=tuple(one for one in retentions if one.everywhere),
-        holds=tuple(one for one in holds if one.everywhere),
+    """Adds cluster-wide rules stored only in buckets to the cluster's record, which exists from version 19."""
+    retentions = (rule for bucket in buckets for rule in bucket.retentions if not cluster.seconds_of(rule.data_class))
+    known = {(rule.name, rule.data_class) for rule in cluster.holds}
+    holds = (rule for bucket in buckets for rule in bucket.holds if (rule.name, rule.data_class) not in known)
+    adopted = Classification(
+        retentions=tuple(rule for rule in retentions if rule.everywhere),
+        holds=tuple(rule for rule in holds if rule.everywhere),
     )
-    return united(cluster, found)
+    return united(cluster, adopted)
 
 
 def check_reason(reason: str) -> str:
-    """Returns it as it is kept. Raises InvalidArgument classification.reason."""
+    """Validates a reason and returns its stored form. Raises InvalidArgument classification.reason."""
     return kept_remark(reason, "classification.reason", required=True).strip()
 
 
@@ -146,12 +146,12 @@ def check_retention(seconds: int) -> int:
 
 
 def differences(old: Classification, new: Classification) -> str:
-    """Names what the new one has and the old one lacks."""
-    given = [one.words for one in new.labels if one not in old.labels]
-    given += [
-        f"retention of {one.data_class} for {format_period(one.seconds)}"
-        for one in new.retentions
-        if one not in old.retentions
+    """Describes the labels, retentions and holds that `new` adds to `old`."""
+    added = [rule.words for rule in new.labels if rule not in old.labels]
+    added += [
+        f"retention of {rule.data_class} for {format_period(rule.seconds)}"
+        for rule in new.retentions
+        if rule not in old.retentions
     ]
-    given += [f"hold {one.name} on {one.data_class}" for one in new.holds if one not in old.holds]
-    return ", ".join(given)
+    added += [f"hold {rule.name} on {rule.data_class}" for rule in new.holds if rule not in old.holds]
+    return ", ".join(added)

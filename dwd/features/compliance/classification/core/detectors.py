@@ -1,7 +1,7 @@
-"""Recognises sensitive data by the first bytes of an object.
+"""Recognizes sensitive data from the first bytes of an object.
 
-Only detectors that are seldom wrong stand here: each needs a check digit, a magic number or a telling word beside a
-value. `python -m perf.features.bench_detectors` counts what they flag in files that hold no such data.
+To keep false positives rare, each detector needs a check digit, a magic number or a keyword beside a value. `python -m
+perf.features.bench_detectors` counts false positives.
 """
 
 from __future__ import annotations
@@ -38,10 +38,10 @@ class Detector:
 
 def _has_iban(sample: bytes) -> bool:
     """Source: ISO 13616. With its first four characters moved to the end, the number leaves 1 when divided by 97."""
-    for found in _IBAN.finditer(sample):
-        text = found[0].replace(b" ", b"").decode()
-        if len(text) == _IBAN_LENGTHS.get(found[1]):
-            number = "".join(str(int(one, 36)) for one in text[4:] + text[:4])
+    for match in _IBAN.finditer(sample):
+        text = match[0].replace(b" ", b"").decode()
+        if len(text) == _IBAN_LENGTHS.get(match[1]):
+            number = "".join(str(int(character, 36)) for character in text[4:] + text[:4])
             if int(number) % 97 == 1:
                 return True
     return False
@@ -59,8 +59,8 @@ DETECTORS = (
 
 def detect(sample: bytes, *, whole: bool, allowed: Collection[str] = ()) -> dict[str, DataClass]:
     """Returns the names of the detectors that fire, each with its class. `whole`: nothing follows the sample."""
-    found = {one.name: one.proposes for one in DETECTORS if one.finds(sample)}
+    matches = {detector.name: detector.proposes for detector in DETECTORS if detector.finds(sample)}
     scanner = CardScanner(allowed)
     if scanner.feed(sample) or (whole and scanner.end()):
-        found[CARDS] = DataClass.PCI
-    return found
+        matches[CARDS] = DataClass.PCI
+    return matches

@@ -39,7 +39,7 @@ class Disposal:
 
     def goes_by_tags(self, classification: Classification) -> bool:
         """Returns whether the selection can differ between the versions of one key."""
-        return self.data_class is not None and any(one.tag for one in classification.labels)
+        return self.data_class is not None and any(label.tag for label in classification.labels)
 
 
 def read_disposal(arguments: Mapping[str, str]) -> Disposal:

@@ -1,4 +1,4 @@
-"""Says which backups may still hold disposed data, and what ends that."""
+"""Reports which backups may still hold disposed data, and until when."""
 
 from __future__ import annotations
 
@@ -15,16 +15,20 @@ async def backups_holding(dr: DrContext, place: Scope, since: Stamp) -> list[str
 
     No repository is left out: a policy may have had another scope, and another cluster may have written there.
     """
-    every, sentences = [(kept.name, kept.value) async for kept in policies(dr).each()], []
+    all_policies, sentences = [(record.name, record.value) async for record in policies(dr).each()], []
     async for repo in repos(dr).each():
-        later = [kept.value async for kept in runs(dr, repo.name).each() if kept.value.cut >= since]
+        later = [record.value async for record in runs(dr, repo.name).each() if record.value.cut >= since]
         if later:
             first, last = later[0], later[-1]
             which = f"backup {last.backup}" if first is last else f"its backups from {first.backup} to {last.backup}"
             until = f"until a prune removes {which} (as of {format_instant(stamp_ms(last.cut))})"
         else:
             until = "in its change archive or in backups unknown to this cluster, until a prune removes them"
-        keeping = [f"Policy {name} {_keeps(one.retention)}." for name, one in every if _saves(one, repo.name, place)]
+        keeping = [
+            f"Policy {name} {_describe_retention(policy.retention)}."
+            for name, policy in all_policies
+            if _saves(policy, repo.name, place)
+        ]
         rules = " ".join(keeping) or "No backup policy limits how long it is kept."
         sentences.append(f"Repository {repo.name} was not modified and may contain the data {until}. {rules}")
     return sentences
@@ -36,7 +40,7 @@ def _saves(policy: Policy, repo: str, place: Scope) -> bool:
     return policy.repo == repo and overlap
 
 
-def _keeps(retention: Retention) -> str:
+def _describe_retention(retention: Retention) -> str:
     if retention.keeps_all:
         return "keeps its backups indefinitely"
     counts = {
@@ -46,7 +50,7 @@ def _keeps(retention: Retention) -> str:
         "monthly": retention.monthly,
         "yearly": retention.yearly,
     }
-    kept = [counted(count, f"{name} backup") for name, count in counts.items() if count]
+    rules = [counted(count, f"{name} backup") for name, count in counts.items() if count]
     if retention.point_in_time_days:
-        kept.append(f"all changes for {counted(retention.point_in_time_days, 'day')}")
-    return f"keeps {', '.join(kept)}"
+        rules.append(f"all changes for {counted(retention.point_in_time_days, 'day')}")
+    return f"keeps {', '.join(rules)}"

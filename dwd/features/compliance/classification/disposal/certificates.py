@@ -17,7 +17,7 @@ KIND = "class.certificate"
 
 
 class Signer(Protocol):
-    """The audit trail is one, so an assessor pins one key for both."""
+    """Signs certificates. The audit log implements it, so an assessor pins one key for both."""
 
     async def sign(self, message: bytes) -> bytes: ...
 
@@ -45,7 +45,7 @@ class Statement:
     inventory: str
     """A chain of SHA-256 over key, version and ETag of every version, in the order of their listing."""
     complete: bool
-    """A search of this region's disks would find none of the content. Backups and other regions do not count."""
+    """Whether this region's disks hold none of the content. Backups and other regions do not count."""
     proven: tuple[str, ...]
     remains: tuple[str, ...]
 
@@ -70,7 +70,7 @@ async def certify(statement: Statement, signer: Signer, now_unix_ms: int) -> Cer
 
 
 class Certificates:
-    """They are kept for ever."""
+    """Stores disposal certificates forever."""
 
     def __init__(self, meta: RecordBackend, clock: Clock) -> None:
         self._records = Records(KIND, Certificate, meta=meta, clock=clock)
@@ -80,11 +80,11 @@ class Certificates:
 
     async def require(self, job: str) -> Certificate:
         """Raises NotFound disposal.no_certificate."""
-        if (kept := await self._records.find(job[:32])) is None:
+        if (record := await self._records.find(job[:32])) is None:
             message = f"job {job[:32]!r} has no disposal certificate"
             raise NotFound("disposal.no_certificate", message, hint="see `dwctl compliance certificate list`")
-        return kept.value
+        return record.value
 
     async def each(self) -> AsyncIterator[Certificate]:
-        async for kept in self._records.each():
-            yield kept.value
+        async for record in self._records.each():
+            yield record.value

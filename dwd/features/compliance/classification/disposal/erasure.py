@@ -1,7 +1,7 @@
-"""Removes the bytes that deletion leaves: in bundles that other objects keep alive, and in the devices' volumes.
+"""Erases the bytes that deletion leaves in shared bundles and in the devices' volumes.
 
-Both go by bucket and not by the noted blocks, because a rewrite or a new profile may have moved the bytes meanwhile.
-Both are harmless when they are done twice or late, as the workers that they borrow from are.
+Both steps work by bucket, not by recorded block, because a rewrite or a new profile may have moved the bytes. Both are
+safe to repeat or to run late, like the workers whose code they reuse.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ LOOK_SECONDS = 1.0
 REPORT_SECONDS = 10.0
 ASKS_AT_ONCE = 16
 TRIES_MAX = 3
-"""So often a bundle is rewritten in vain before the step begins again."""
+"""The number of failed rewrites of a bundle after which the step restarts."""
 
 
 def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
@@ -44,8 +44,8 @@ def can_rewrite(listing: Listing, owners: Sequence[str]) -> bool:
 async def find_names(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:
     """Returns the names of those blocks and members that some shard of these buckets has. Raises Busy."""
     names = set[BlockId]()
-    for at in range(0, len(blocks), QUERY_PAGE_MAX):
-        query = FindNames(blocks=tuple(blocks[at : at + QUERY_PAGE_MAX]))
+    for start in range(0, len(blocks), QUERY_PAGE_MAX):
+        query = FindNames(blocks=tuple(blocks[start : start + QUERY_PAGE_MAX]))
         for group in shards_of(listing, owners):
             names.update((await listing.meta.read_group(group, query, deadline=listing.soon())).names)
     return names
@@ -73,7 +73,7 @@ async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRew
 
 
 async def wait_for_drains(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
-    """Large objects give up their blocks bit by bit. Only after that does the collector's queue tell all."""
+    """Waits until large deleted objects have released all their blocks to the garbage collector's queue."""
     for group in shards_of(listing, owners):
         while (await listing.meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:
             await job.report(blocker=f"shard {group} to release the blocks of large objects")
@@ -106,7 +106,7 @@ async def _end_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequ
 
 
 async def outwait_copies(job: RunningJob) -> None:
-    """Waits until whoever read a block before it was collected can write no fragment of it any more."""
+    """Waits until no reader of a since-collected block can still write one of its fragments."""
     why = f"{BLOCK_COPY_SECONDS_MAX:.0f} seconds to pass, so that no running repair can rewrite the deleted data"
     for _ in range(round(BLOCK_COPY_SECONDS_MAX / REPORT_SECONDS) + 1):
         await job.report(blocker=why)
@@ -127,7 +127,7 @@ async def purge_devices(
     """
     waiting, unable, with_orphans = dict.fromkeys(devices, ""), set[DeviceId](), set[DeviceId]()
 
-    async def ask(device: DeviceId) -> None:
+    async def purge(device: DeviceId) -> None:
         try:
             left = await purging.purge(device, job.id, frozenset(owners), deadline=listing.soon())
         except Conflict:
@@ -148,7 +148,7 @@ async def purge_devices(
             del waiting[device]
 
     while True:
-        await for_each_concurrent(sorted(waiting), ask, at_once=ASKS_AT_ONCE)
+        await for_each_concurrent(sorted(waiting), purge, at_once=ASKS_AT_ONCE)
         if not waiting:
             return unable, with_orphans
         await job.report(blocker=f"device {hex_id(min(waiting))} {waiting[min(waiting)]}")

@@ -1,6 +1,6 @@
 """The job `class.dispose`: it deletes data for good, proves that, and ends in a signed certificate.
 
-Invariants: nothing goes that a lock, a retention or a hold keeps. There is no certificate while a shard lists a version
+Invariants: data under a lock, retention or hold is never deleted. There is no certificate while a shard lists a version
 of the inventory. Whatever else is left of the data, the certificate names it. No version that stays becomes the current
 one of its key.
 """
@@ -133,17 +133,17 @@ class DisposalKind:
             inventory, more = await stock.add(inventory, page), page.more
             await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
         if not inventory.versions:
-            kept = (
+            reason = (
                 f"all of it must be retained ({counted(inventory.kept, 'version')})"
                 if inventory.kept
                 else "no matching objects exist"
             )
-            message = f"cannot dispose of {disposal.words}: {kept}"
+            message = f"cannot dispose of {disposal.words}: {reason}"
             raise Conflict("disposal.nothing", message, hint="see `dwctl compliance classes`")
         await stock.keep(inventory)
 
     async def _delete(self, job: RunningJob, stock: Stock) -> None:
-        (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        (_, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
         await stock.load()
         if not job.cursor:
             if inventory.kept or inventory.stricter or inventory.unnoted:
@@ -171,7 +171,7 @@ class DisposalKind:
                 raise Conflict("disposal.incomplete", message, hint="tag them again, then rerun the job")
 
     async def _mark(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
-        """Puts a delete marker on each key whose current version goes, and would uncover one that stays."""
+        """Adds a delete marker wherever deleting the current version would expose a retained one."""
         _, listing = self._read(job.arguments)
         page, going = Page(rows=(), more=True, key=""), ""
         while page.more:
@@ -188,8 +188,11 @@ class DisposalKind:
             await job.report()
 
     async def _collect(self, job: RunningJob, stock: Stock) -> None:
-        """A copy that is deleted meanwhile leaves bytes behind the rewrite, and so may a split or a merge of shards."""
-        (_, listing), inventory = self._read(job.arguments), await _taken(stock)
+        """Rewrites bundles and waits for garbage collection, until the copy count and the shards stop changing.
+
+        A concurrently deleted copy, or a shard split or merge, may leave bytes that the last rewrite missed.
+        """
+        (_, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
         owners = (listing.spec.bucket, *inventory.lenders)
         rewrites, before = erasure.can_rewrite(listing, owners), None
         while True:
@@ -207,7 +210,10 @@ class DisposalKind:
         await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))
 
     async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
-        """A purge misses what is deleted after it began. So the living traces are counted before, and only once."""
+        """Purges the devices and returns the traces that remain.
+
+        A purge misses data deleted after it began, so live traces are counted beforehand, and only once.
+        """
         _, listing = self._read(job.arguments)
         if job.cursor:
             traces = from_json(proof.Traces, job.cursor)
@@ -221,11 +227,11 @@ class DisposalKind:
         return replace(traces, unpurged=unable, with_orphans=with_orphans)
 
     async def _certify(self, job: RunningJob, stock: Stock) -> None:
-        (disposal, listing), inventory = self._read(job.arguments), await _taken(stock)
+        (disposal, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
         traces, place = await self._purge(job, stock, inventory), disposal.place
         backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
         remains = proof.remaining(inventory, traces, backups=backups, regions=self._regions(place.bucket))
-        restores = [one async for one in restores_meanwhile(listing, job.id, inventory.until)]
+        restores = [name async for name in restores_meanwhile(listing, job.id, inventory.until)]
         row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
         statement = Statement(
             cluster=self.cluster,
@@ -242,12 +248,12 @@ class DisposalKind:
             inventory=inventory.digest.hex(),
             complete=proof.is_complete(inventory, traces) and not restores,
             proven=tuple(proof.proven(inventory, traces)),
-            remains=(*(f"Restore {one} may have brought versions back." for one in restores), *remains),
+            remains=(*(f"Restore {name} may have brought versions back." for name in restores), *remains),
         )
         await self._certificates().keep(await certify(statement, self.signer, now), job.fence)
-        await self._tell(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
+        await self._record_disposal(job, statement, f"{counted(statement.versions, 'version')} of {disposal.words}")
 
-    async def _tell(self, job: RunningJob, statement: Statement, what: str) -> None:
+    async def _record_disposal(self, job: RunningJob, statement: Statement, what: str) -> None:
         self.audit.note(
             AuditEvent(
                 at_ms=self.objects.clock.unix_ms(),
@@ -271,7 +277,7 @@ class DisposalKind:
         federation = view.federation()
         if federation is None or not view.shared_bucket(bucket):
             return []
-        return [one.name for one in federation.charter.members() if one.number != federation.own.number]
+        return [region.name for region in federation.charter.members() if region.number != federation.own.number]
 
     def _certificates(self) -> Certificates:
         return Certificates(self.objects.meta, self.objects.clock)
@@ -289,7 +295,7 @@ def require_no_hold(disposal: Disposal, classification: Classification) -> None:
 
 
 async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, until: Stamp, key: str) -> None:
-    """The marker is a version of its own also while versioning is suspended, so it replaces none."""
+    """Adds a delete marker as a new version, so that it replaces none even if versioning is suspended."""
     named = (NamedVersion(key=key, version=CURRENT),)
     command = DeleteVersions(
         bucket=bucket.name, bucket_epoch=bucket.epoch, until=until, marking=Versioning.ENABLED, versions=named
@@ -302,7 +308,7 @@ async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, unti
         raise
 
 
-async def _taken(stock: Stock) -> Inventory:
+async def _require_inventory(stock: Stock) -> Inventory:
     if (inventory := await stock.find()) is None:
         message = "an earlier runner aborted the job and removed its inventory"
         raise Conflict("disposal.incomplete", message, hint="run the job again for the remaining data")
@@ -318,7 +324,7 @@ async def restores_meanwhile(listing: Listing, disposal: JobId, began: Stamp) ->
     while more:
         page = await listing.meta.read(ListJobs(kind=RESTORE_KIND, over=True, before=before), deadline=listing.soon())
         for row in page.jobs:
-            spec, before = parse_spec({one.name: one.value for one in row.arguments}), row.job
+            spec, before = parse_spec({argument.name: argument.value for argument in row.arguments}), row.job
             narrower = max(place.prefix, spec.target.prefix, key=len)
             overlaps = narrower.startswith(place.prefix) and spec.target.covers(place.bucket, narrower)
             if overlaps and (row.job > disposal or (spec.overwrite and row.updated > began)):

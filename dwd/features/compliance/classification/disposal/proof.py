@@ -24,7 +24,7 @@ class Traces:
     shared: int = 0
     """Blocks that something else refers to."""
     fragments: int = 0
-    """Of the other blocks."""
+    """Fragments found of the blocks that are not shared."""
     silent: set[DeviceId] = field(default_factory=set)
     archived: bool = False
     """A backup holds the history of the bucket's changes."""
@@ -44,20 +44,20 @@ def is_complete(inventory: Inventory, traces: Traces) -> bool:
 async def find_traces(
     listing: Listing, recount: Recount, topology: Topology, stock: Stock, inventory: Inventory
 ) -> Traces:
-    """Asks every device, not only those of the layout: repair may have left a copy anywhere."""
+    """Searches for the inventory's blocks on every device, since repair may leave copies outside the layout."""
     meta, bucket, devices = listing.meta, listing.spec.bucket, tuple(topology.devices())
     traces = Traces(devices=len(devices))
     for group in meta.holders(bucket):
         holds = (await meta.read_group(group, GetHolds(), deadline=listing.soon())).holds
         traces.archived |= any(hold.bucket in {"", bucket} for hold in holds)
-    async for some in stock.blocks():
+    async for batch in stock.blocks():
         shared: set[BlockId] = set()
         for group in shards_of(listing, (bucket, *inventory.lenders)):
-            answer = await meta.read_group(group, FindBlocks(blocks=some), deadline=listing.soon())
-            shared.update(one.stored.block for one in answer.blocks)
+            answer = await meta.read_group(group, FindBlocks(blocks=batch), deadline=listing.soon())
+            shared.update(owned.stored.block for owned in answer.blocks)
         traces.shared += len(shared)
-        asked = dict.fromkeys(devices, tuple(block for block in some if block not in shared))
-        for device, held in (await recount.ask(asked, verify=False, deadline=listing.soon())).items():
+        queries = dict.fromkeys(devices, tuple(block for block in batch if block not in shared))
+        for device, held in (await recount.ask(queries, verify=False, deadline=listing.soon())).items():
             if held is None:
                 traces.silent.add(device)
             else:

@@ -1,4 +1,4 @@
-"""The Compliance service: messages in, messages out."""
+"""The Compliance gRPC service."""
 
 from __future__ import annotations
 
@@ -42,40 +42,39 @@ Word = TypeVar("Word", bound=StrEnum)
 
 
 class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context, compliance = context, compliance_context(context)
         self._assessor, self._access, self._sessions = compliance.assessor, compliance.access, compliance.sessions
 
     async def PlanFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.FrameworkPlan:
-        return await plan(self._context, _scope(request))
+        return await plan(self._context, _parse_scope(request))
 
     async def EnableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.ComplianceStatus:
-        scope = _scope(request)
+        scope = _parse_scope(request)
         await enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
         await self._sessions.sign_in(str(peer_of(context)))  # one from an earlier time may be kept
         return _status((await self._assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:
-        scope = _scope(request)
+        scope = _parse_scope(request)
         await disable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
         return pb.DisableFrameworkReply(title=title_of(scope))
 
     async def GetComplianceStatus(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
         enabled, now = await self._enabled(), self._context.clock.unix_ms()
-        found = {
-            one: tuple(unassessed(check, one, NOBODY_LOOKED) for check in checks_of(one.framework)) for one in enabled
+        by_scope = {
+            scope: tuple(unassessed(check, scope, NOBODY_LOOKED) for check in checks_of(scope.framework))
+            for scope in enabled
         }
-        found |= {status.scope: status.current(now) for status in await self._assessor.store.statuses()}
-        return _status(one for scope in _chosen(found, request) for one in found[scope])
+        by_scope |= {status.scope: status.current(now) for status in await self._assessor.store.statuses()}
+        return _status(check for scope in _filter_scopes(by_scope, request) for check in by_scope[scope])
 
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
-        if not (scopes := _chosen(await self._enabled(), request)):
+        if not (scopes := _filter_scopes(await self._enabled(), request)):
             hint = "enable one with `dwctl compliance enable`"
             raise NotFound("compliance.not_enabled", "nothing to test: no matching framework is enabled", hint=hint)
         statuses = [await self._assessor.assess(scope, test=True) for scope in scopes]
-        return _status(one for status in statuses for one in status.standings)
+        return _status(check for status in statuses for check in status.standings)
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
         sessions, who = self._sessions, str(peer_of(context))
@@ -83,91 +82,99 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
 
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:
-        purpose = _word(Purpose, request.purpose, "purpose") if request.purpose else None
+        purpose = _parse_enum(Purpose, request.purpose, "purpose") if request.purpose else None
         access = self._access
-        return _holder(request.id, await access.assign(request.id, request.person, purpose, by=self._person(context)))
+        return _describe_holder(
+            request.id, await access.assign(request.id, request.person, purpose, by=self._person(context))
+        )
 
     async def ListKeyHolders(self, request: pb.ListKeyHoldersRequest, context: Context) -> pb.ListKeyHoldersReply:
         holders = self._access.holders
-        return pb.ListKeyHoldersReply(keys=[_holder(name, one) async for name, one in holders.each()])
+        return pb.ListKeyHoldersReply(keys=[_describe_holder(name, holder) async for name, holder in holders.each()])
 
     async def AddGrant(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
-        spec = _spec(request, request.person, _word(Purpose, request.purpose, "purpose"), self._person(context))
-        return self._grant(await self._access.grant(spec, request.seconds))
+        spec = _parse_grant(
+            request, request.person, _parse_enum(Purpose, request.purpose, "purpose"), self._person(context)
+        )
+        return self._describe_grant(await self._access.grant(spec, request.seconds))
 
     async def ListGrants(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(self._access.grants, bucket_filter(request.bucket))
+        return await self._list_grants(self._access.grants, bucket_filter(request.bucket))
 
     async def RevokeGrant(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
-        return self._grant(await self._access.revoke(request.id))
+        return self._describe_grant(await self._access.revoke(request.id))
 
     async def OpenBreakGlass(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
         by = self._person(context)
-        spec = _spec(request, request.person or by, Purpose.EMERGENCY, by)
-        return self._grant(await self._access.break_glass(spec, request.seconds))
+        spec = _parse_grant(request, request.person or by, Purpose.EMERGENCY, by)
+        return self._describe_grant(await self._access.break_glass(spec, request.seconds))
 
     async def ListBreakGlass(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
-        return await self._listed(self._access.emergencies, bucket_filter(request.bucket))
+        return await self._list_grants(self._access.emergencies, bucket_filter(request.bucket))
 
     async def CloseBreakGlass(self, request: pb.GrantId, context: Context) -> pb.AccessGrant:
-        return self._grant(await self._access.close(request.id))
+        return self._describe_grant(await self._access.close(request.id))
 
     async def ReviewBreakGlass(self, request: pb.ReviewBreakGlassRequest, context: Context) -> pb.AccessGrant:
         access, by = self._access, self._person(context)
-        return self._grant(await access.review(request.id, justified=request.justified, note=request.note, by=by))
+        return self._describe_grant(
+            await access.review(request.id, justified=request.justified, note=request.note, by=by)
+        )
 
     async def _enabled(self) -> tuple[Scope, ...]:
         return Switches((await read_snapshot(self._context)).texts()).scopes
 
-    async def _listed(self, records: VerifiedRecords[Grant], bucket: str) -> pb.ListGrantsReply:
-        return pb.ListGrantsReply(grants=[self._grant(one) async for _, one in records.each(bucket and f"{bucket}/")])
+    async def _list_grants(self, records: VerifiedRecords[Grant], bucket: str) -> pb.ListGrantsReply:
+        return pb.ListGrantsReply(
+            grants=[self._describe_grant(grant) async for _, grant in records.each(bucket and f"{bucket}/")]
+        )
 
     def _person(self, context: Context) -> str:
-        """A token stands for its holder, or else for its maker. So nobody reviews their own access through one."""
+        """Returns the caller's person. A token maps to its holder or creator, so it cannot enable self-review."""
         peer = peer_of(context)
         if holder := self._access.person(str(peer), peer.name):
             return holder.person
         return person_behind(self._context.meta.view, str(peer)).removeprefix("operator/") or peer.name
 
-    def _grant(self, one: Grant) -> pb.AccessGrant:
+    def _describe_grant(self, grant: Grant) -> pb.AccessGrant:
         return pb.AccessGrant(
-            id=one.id,
-            bucket=one.bucket,
-            person=one.person,
-            role=one.role,
-            purpose=one.purpose,
-            prefix=one.prefix,
-            from_unix_ms=one.from_ms,
-            until_unix_ms=one.until_ms,
-            given_by=one.by,
-            reason=one.reason,
-            state=one.state(self._context.clock.unix_ms()),
-            reviewed_by=one.review.by if one.review else "",
-            review_note=one.review.note if one.review else "",
+            id=grant.id,
+            bucket=grant.bucket,
+            person=grant.person,
+            role=grant.role,
+            purpose=grant.purpose,
+            prefix=grant.prefix,
+            from_unix_ms=grant.from_ms,
+            until_unix_ms=grant.until_ms,
+            given_by=grant.by,
+            reason=grant.reason,
+            state=grant.state(self._context.clock.unix_ms()),
+            reviewed_by=grant.review.by if grant.review else "",
+            review_note=grant.review.note if grant.review else "",
         )
 
 
-def _word(words: type[Word], text: str, what: str) -> Word:
+def _parse_enum(words: type[Word], text: str, what: str) -> Word:
     return parse_choice(words, text, what, f"compliance.bad_{what}", unsaid={Purpose.EMERGENCY})
 
 
-def _scope(request: pb.FrameworkRequest) -> Scope:
-    return Scope(framework=_word(Framework, request.framework, "framework"), bucket=request.bucket)
+def _parse_scope(request: pb.FrameworkRequest) -> Scope:
+    return Scope(framework=_parse_enum(Framework, request.framework, "framework"), bucket=request.bucket)
 
 
-def _chosen(scopes: Iterable[Scope], request: pb.ComplianceStatusRequest) -> list[Scope]:
-    """What the cluster enables holds for the bucket too."""
-    wanted = {_word(Framework, request.framework, "framework")} if request.framework else set(Framework)
+def _filter_scopes(scopes: Iterable[Scope], request: pb.ComplianceStatusRequest) -> list[Scope]:
+    """Filters scopes by framework and bucket. Cluster-wide scopes match every bucket."""
+    wanted = {_parse_enum(Framework, request.framework, "framework")} if request.framework else set(Framework)
     bucket = bucket_filter(request.bucket)
-    found = (one for one in scopes if one.framework in wanted and (not bucket or one.bucket in {"", bucket}))
-    return sorted(found, key=lambda one: (one.framework, one.bucket))
+    matching = (scope for scope in scopes if scope.framework in wanted and (not bucket or scope.bucket in {"", bucket}))
+    return sorted(matching, key=lambda scope: (scope.framework, scope.bucket))
 
 
-def _spec(request: pb.GrantRequest, person: str, purpose: Purpose, by: str) -> Grant:
+def _parse_grant(request: pb.GrantRequest, person: str, purpose: Purpose, by: str) -> Grant:
     return Grant(
         bucket=request.bucket,
         person=person,
-        role=_word(GrantRole, request.role or GrantRole.READER, "role"),
+        role=_parse_enum(GrantRole, request.role or GrantRole.READER, "role"),
         purpose=purpose,
         prefix=request.prefix,
         by=by,
@@ -175,9 +182,13 @@ def _spec(request: pb.GrantRequest, person: str, purpose: Purpose, by: str) -> G
     )
 
 
-def _holder(credential: str, one: Holder) -> pb.KeyHolder:
+def _describe_holder(credential: str, holder: Holder) -> pb.KeyHolder:
     return pb.KeyHolder(
-        id=credential, person=one.person, purpose=one.purpose or "", assigned_by=one.by, assigned_unix_ms=one.since_ms
+        id=credential,
+        person=holder.person,
+        purpose=holder.purpose or "",
+        assigned_by=holder.by,
+        assigned_unix_ms=holder.since_ms,
     )
 
 
@@ -185,17 +196,17 @@ def _status(standings: Iterable[CheckStatus]) -> pb.ComplianceStatus:
     return pb.ComplianceStatus(
         checks=[
             pb.CheckStanding(
-                framework=one.scope.framework,
-                bucket=one.scope.bucket,
-                check=one.check,
-                state=one.state,
-                since_unix_ms=one.since_ms,
-                why=one.why,
-                hint=one.hint,
-                proof=one.proof,
-                tested_unix_ms=one.tested_ms,
+                framework=status.scope.framework,
+                bucket=status.scope.bucket,
+                check=status.check,
+                state=status.state,
+                since_unix_ms=status.since_ms,
+                why=status.why,
+                hint=status.hint,
+                proof=status.proof,
+                tested_unix_ms=status.tested_ms,
             )
-            for one in standings
+            for status in standings
         ]
     )
 
@@ -205,21 +216,21 @@ def title_of(scope: Scope) -> str:
 
 
 async def plan(context: FeatureContext, scope: Scope) -> pb.FrameworkPlan:
-    """Changes nothing. Raises NotFound."""
+    """Previews enabling a framework, without changing anything. Raises NotFound."""
     await _require_bucket(context, scope)
     texts = (await read_snapshot(context)).texts()
     floors = unmet(scope, Texts(texts))
     return pb.FrameworkPlan(
         title=title_of(scope),
         enabled=scope in Switches(texts).scopes,
-        refuses=[pb.CheckPromise(check=one, promise=CHECKS[one].promise) for one in checks_of(scope.framework)],
-        sets=[f"{one.setting.name} = {one.setting.kind.show(one.bound)}" for one in floors],
-        missing=[line async for line in _missing(context, scope)],
+        refuses=[pb.CheckPromise(check=check, promise=CHECKS[check].promise) for check in checks_of(scope.framework)],
+        sets=[f"{floor.setting.name} = {floor.setting.kind.show(floor.bound)}" for floor in floors],
+        missing=[line async for line in _find_missing(context, scope)],
     )
 
 
 async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str) -> None:
-    """Raises NotFound, Busy, and Conflict while some node would not enforce it."""
+    """Enables a framework. Raises NotFound, Busy, and Conflict while some node would not enforce it."""
     await _require_bucket(context, scope)
     if not context.meta.has_trail():
         message, hint = (
@@ -229,7 +240,7 @@ async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str)
         raise Conflict("meta.version_needed", message, hint=hint)
     await compliance_context(context).watch.seal()
     reason = reason or f"enable {title_of(scope)}"
-    done, _ = await apply_plan(context, partial(_switching_on, scope), by=by, reason=reason)
+    done, _ = await apply_plan(context, partial(_plan_enable, scope), by=by, reason=reason)
     if _key(scope) not in done.proposal.edits and context.meta.view.federation():
         # A switch from below version 19 holds in this region alone, until a command names it again.
         again = ChangeSettings(edits=(SettingEdit(key=_key(scope), value="on"),), by=by)
@@ -237,25 +248,25 @@ async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str)
 
 
 async def disable(context: FeatureContext, scope: Scope, *, by: str, reason: str) -> None:
-    """The settings that were raised with it stay as they are. Raises NotFound."""
-    await apply_plan(context, partial(_switching_off, scope), by=by, reason=reason or f"disable {title_of(scope)}")
+    """Disables a framework, but leaves the settings that it tightened. Raises NotFound."""
+    await apply_plan(context, partial(_plan_disable, scope), by=by, reason=reason or f"disable {title_of(scope)}")
     with suppress(DwError):  # the next round does it otherwise
         await compliance_context(context).watch.seal()
         await compliance_context(context).assessor.close(scope)
 
 
-def _switching_on(scope: Scope, snapshot: Snapshot) -> Plan:
+def _plan_enable(scope: Scope, snapshot: Snapshot) -> Plan:
     texts = snapshot.texts()
     if len({*Switches(texts).scopes, scope}) > SCOPES_MAX:
         message = f"frameworks can be enabled for at most {SCOPES_MAX} scopes"
         raise Busy("compliance.scopes", message, hint="omit --bucket to enable the framework for the whole cluster")
-    edits = {one.setting.name: one.setting.kind.store(one.bound) for one in unmet(scope, Texts(texts))}
+    edits = {floor.setting.name: floor.setting.kind.store(floor.bound) for floor in unmet(scope, Texts(texts))}
     proposal = Proposal(CATALOGUE, texts, {**edits, _key(scope): "on"})
     proposal.require_consistent()
     return Plan(version=snapshot.version, proposal=proposal)
 
 
-def _switching_off(scope: Scope, snapshot: Snapshot) -> Plan:
+def _plan_disable(scope: Scope, snapshot: Snapshot) -> Plan:
     texts = snapshot.texts()
     if scope not in (switches := Switches(texts)).scopes:
         whole = scope.framework in switches.frameworks("")
@@ -268,7 +279,7 @@ def _switching_off(scope: Scope, snapshot: Snapshot) -> Plan:
     return Plan(version=snapshot.version, proposal=Proposal(CATALOGUE, texts, {_key(scope): ""}))
 
 
-async def _missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
+async def _find_missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
@@ -277,13 +288,13 @@ async def _missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     if CheckId.PURPOSE in checks and not parts.access.grants.known(scope.bucket and f"{scope.bucket}/"):
         yield "no grants exist, so no one can access the objects: run `dwctl compliance grant add`"
     federation = context.meta.view.federation()
-    if federation and (others := [one.name for one in federation.others() if not one.witness]):
+    if federation and (others := [region.name for region in federation.others() if not region.witness]):
         needs = "TLS, key assignments and grants" if CheckId.UNIQUE_USER in checks else "TLS"
         yield f"the framework also applies in {first_few(others)}, and each region needs its own {needs}"
     for check in checks:
         # The baseline of the settings is taken only by enabling.
-        if check is not CheckId.CHANGES and (found := await parts.assessor.probe(check, scope)):
-            yield f"{check} would be {found.state}: {found.why}{'; ' if found.hint else ''}{found.hint}"
+        if check is not CheckId.CHANGES and (finding := await parts.assessor.probe(check, scope)):
+            yield f"{check} would be {finding.state}: {finding.why}{'; ' if finding.hint else ''}{finding.hint}"
 
 
 async def _require_bucket(context: FeatureContext, scope: Scope) -> None:
