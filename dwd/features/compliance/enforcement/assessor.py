@@ -1,4 +1,4 @@
-"""Decides the state of each check from its probe and its self-test, and keeps the ledger.
+"""Decides the state of each check from its probe and its self-test, and records its history.
 
 Invariants: a check is enforced only while its probe finds nothing and its last self-test was refused. Whatever keeps
 either from running makes it "not assessed".
@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 RETEST_MS = 6 * 3_600_000
 RETRY_MS = 300_000
-"""A self-test that did not pass is run again after so long."""
+"""The delay before a self-test that did not pass is retried."""
 OUTAGE_MS = 900_000
 """All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
 STEP_SECONDS = 30.0
@@ -50,7 +50,7 @@ _log = structlog.get_logger("dwd.compliance")
 
 
 class Assessor:
-    """Any node may assess. One assessment runs at a time on each, and control puts those of two nodes in order."""
+    """Assesses one scope at a time on any node. The control group orders the results of different nodes."""
 
     def __init__(self, checks: Mapping[CheckId, Check], *, meta: MetaClient, clock: Clock, audit: AuditLog) -> None:
         self._checks, self._meta, self._clock, self._audit = checks, meta, clock, audit
@@ -60,78 +60,83 @@ class Assessor:
         """The times of this process's last successful write and last confirmation."""
 
     async def probe(self, check: CheckId, scope: Scope) -> CheckFinding | None:
-        """Never raises."""
+        """Runs a check's probe. Errors become findings and are never raised."""
         return await _attempt(self._checks[check].probe(scope)) if check in self._checks else _UNKNOWN
 
     async def assess(self, scope: Scope, *, test: bool = False) -> ScopeStatus:
-        """Runs the self-tests that are due, or all of them. Raises what changing control raises."""
+        """Runs the probes and the due self-tests, or all with `test`. Raises control group errors."""
         async with self._lock:
             old = await self.store.find(scope) if test else self.store.known(scope)
             is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
-            before = {one.check: one for one in old.value.standings} if old and is_recent else {}
+            before = {status.check: status for status in old.value.standings} if old and is_recent else {}
             found = [
-                await self._check_status(one, scope, before.get(one), test=test) for one in checks_of(scope.framework)
+                await self._check_status(check, scope, before.get(check), test=test)
+                for check in checks_of(scope.framework)
             ]
             if scope not in switches_of(self._meta.view).scopes:  # it was disabled meanwhile, so nothing was refused
                 return ScopeStatus(scope=scope, looked_ms=self._clock.unix_ms(), standings=())
             try:
-                return await self._keep(scope, old, found)
+                return await self._save_status(scope, old, found)
             except Conflict:  # another node has looked at the same time
-                return await self._keep(scope, await self.store.find(scope), found)
+                return await self._save_status(scope, await self.store.find(scope), found)
 
     async def switched_off(self, scope: Scope) -> ScopeStatus:
-        """Marks every check of a scope as violated, because its switch is gone and no verb removed it."""
-        found = [_found(check, scope, _SWITCHED_OFF) for check in checks_of(scope.framework)]
+        """Marks every check of a scope as violated, because its framework was disabled by a direct database edit."""
+        statuses = [_status_from_finding(check, scope, _SWITCHED_OFF) for check in checks_of(scope.framework)]
         async with self._lock:
-            return await self._keep(scope, await self.store.find(scope), found)
+            return await self._save_status(scope, await self.store.find(scope), statuses)
 
     async def close(self, scope: Scope) -> None:
-        """Ends the history of a scope that is enabled no more."""
+        """Ends the history of a scope that is no longer enabled."""
         async with self._lock:
             if old := await self.store.find(scope):
                 now = self._clock.unix_ms()
                 await self.store.write(scope, old, None)
                 self._logged.pop(scope, None)
                 self._log_gap(old, now)
-                for one in old.value.current(now):
+                for status in old.value.current(now):
                     self._audit.note(
-                        replace(_event(STATE_CHANGED, one, now), before=one.state, after="", detail=NOT_ENABLED)
+                        replace(_event(STATE_CHANGED, status, now), before=status.state, after="", detail=NOT_ENABLED)
                     )
 
-    async def _keep(self, scope: Scope, old: Kept[ScopeStatus] | None, found: list[CheckStatus]) -> ScopeStatus:
+    async def _save_status(
+        self, scope: Scope, old: Kept[ScopeStatus] | None, results: list[CheckStatus]
+    ) -> ScopeStatus:
         now = self._clock.unix_ms()
         before = _by_check(old, now)
-        standings = tuple(_dated(one, before, now) for one in found)
+        standings = tuple(_with_since(result, before, now) for result in results)
         status = ScopeStatus(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
         written_ms, confirmed_ms = self._logged.get(scope, (0, now))
         # The events of another process's write may be lost, and a write that failed here may have committed.
         confirm = old is not None and (old.value.looked_ms != written_ms or now - confirmed_ms >= RETEST_MS)
         if confirm or old is None or old.value.standings != standings or now - old.value.looked_ms >= CONFIRM_MS:
-            changed = [one for one in status.standings if _differs(before.get(one.check), one)]
-            await self.store.write(scope, old, status, *_events(changed, before))
+            changed = [result for result in status.standings if _differs(before.get(result.check), result)]
+            await self.store.write(scope, old, status, *_build_events(changed, before))
             self._log_gap(old, now)
-            for one in changed:
-                was = before[one.check].state if one.check in before else ""
-                self._audit.note(replace(_event(STATE_CHANGED, one, now), before=was))
+            for result in changed:
+                was = before[result.check].state if result.check in before else ""
+                self._audit.note(replace(_event(STATE_CHANGED, result, now), before=was))
             if old and confirm:
-                self._audit.note(_confirmation(status, max(now, old.value.looked_ms + 1)))
+                self._audit.note(_build_confirmation(status, max(now, old.value.looked_ms + 1)))
             self._logged[scope] = now, now if confirm else confirmed_ms
         return status
 
     def _log_gap(self, old: Kept[ScopeStatus] | None, now_ms: int) -> None:
         """Logs the start of the gap after a stale status, because reports compare the history with the audit log."""
         if old is not None:
-            for was, one in zip(old.value.standings, old.value.current(now_ms), strict=True):
-                if one.state is not was.state:
-                    self._audit.note(replace(_event(STATE_CHANGED, one, old.value.looked_ms + 1), before=was.state))
+            for previous, current in zip(old.value.standings, old.value.current(now_ms), strict=True):
+                if current.state is not previous.state:
+                    self._audit.note(
+                        replace(_event(STATE_CHANGED, current, old.value.looked_ms + 1), before=previous.state)
+                    )
 
     async def _check_status(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
         for floor in unmet(scope, self._meta.view.topology()):
             if floor.check is check:
                 hint = "set it with `dwctl settings set`"
-                return _found(check, scope, violation(floor.demand, hint))
+                return _status_from_finding(check, scope, violation(floor.demand, hint))
         if finding := await self.probe(check, scope):
-            return _found(check, scope, finding)
+            return _status_from_finding(check, scope, finding)
         now = self._clock.unix_ms()
         if old and not test and 0 <= now - old.tested_ms < (RETEST_MS if old.state is State.ENFORCED else RETRY_MS):
             return old
@@ -141,7 +146,7 @@ class Assessor:
                 check=check, scope=scope, state=State.ENFORCED, since_ms=0, proof=result, tested_ms=now
             )
         else:
-            tested = replace(_found(check, scope, result), tested_ms=now)
+            tested = replace(_status_from_finding(check, scope, result), tested_ms=now)
         outcome = Outcome.OK if tested.state is State.ENFORCED else Outcome.FAILED
         self._audit.note(replace(_event(SELF_TEST, tested, now), outcome=outcome))
         return tested
@@ -166,15 +171,15 @@ async def _attempt(step: Awaitable[T]) -> T | CheckFinding:
         )
 
 
-def _found(check: CheckId, scope: Scope, finding: CheckFinding) -> CheckStatus:
+def _status_from_finding(check: CheckId, scope: Scope, finding: CheckFinding) -> CheckStatus:
     return CheckStatus(check=check, scope=scope, state=finding.state, since_ms=0, why=finding.why, hint=finding.hint)
 
 
-def _by_check(kept: Kept[ScopeStatus] | None, now_ms: int) -> dict[CheckId, CheckStatus]:
-    return {one.check: one for one in kept.value.current(now_ms)} if kept else {}
+def _by_check(record: Kept[ScopeStatus] | None, now_ms: int) -> dict[CheckId, CheckStatus]:
+    return {status.check: status for status in record.value.current(now_ms)} if record else {}
 
 
-def _dated(new: CheckStatus, before: Mapping[CheckId, CheckStatus], now_ms: int) -> CheckStatus:
+def _with_since(new: CheckStatus, before: Mapping[CheckId, CheckStatus], now_ms: int) -> CheckStatus:
     old = before.get(new.check)
     return replace(new, since_ms=old.since_ms if old and old.state is new.state else now_ms)
 
@@ -183,19 +188,19 @@ def _differs(old: CheckStatus | None, new: CheckStatus) -> bool:
     return old is None or (old.state, old.why) != (new.state, new.why)
 
 
-def _events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -> Iterator[RecordEvent]:
-    for one in changed:
-        scope, was = one.scope, one.check in before and before[one.check].state is State.VIOLATED
-        what = f"{one.check} of {scope.framework.label} for {place_of(scope)}"
+def _build_events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -> Iterator[RecordEvent]:
+    for status in changed:
+        scope, was_violated = status.scope, status.check in before and before[status.check].state is State.VIOLATED
+        what = f"{status.check} of {scope.framework.label} for {place_of(scope)}"
         about = (subjects.bucket(scope.bucket),) if scope.bucket else ()
-        if one.state is State.VIOLATED and not was:
-            text = f"{what} is violated: {one.why}"
+        if status.state is State.VIOLATED and not was_violated:
+            text = f"{what} is violated: {status.why}"
             yield RecordEvent(kind="compliance.violated", text=text, about=about, severity=Severity.WARNING)
-        elif was and one.state is not State.VIOLATED:
+        elif was_violated and status.state is not State.VIOLATED:
             yield RecordEvent(kind="compliance.mended", text=f"{what} is no longer violated", about=about)
 
 
-def _confirmation(status: ScopeStatus, at_ms: int) -> AuditEvent:
+def _build_confirmation(status: ScopeStatus, at_ms: int) -> AuditEvent:
     return AuditEvent(
         at_ms=at_ms,
         kind=Kind.SYSTEM,
@@ -203,18 +208,18 @@ def _confirmation(status: ScopeStatus, at_ms: int) -> AuditEvent:
         action=STATE_CONFIRMED,
         bucket=status.scope.bucket,
         target=f"{status.scope.framework}/",
-        after=json.dumps({one.check: one.state for one in status.standings}),
+        after=json.dumps({result.check: result.state for result in status.standings}),
     )
 
 
-def _event(action: str, one: CheckStatus, now_ms: int) -> AuditEvent:
+def _event(action: str, status: CheckStatus, now_ms: int) -> AuditEvent:
     return AuditEvent(
         at_ms=now_ms,
         kind=Kind.SYSTEM,
         outcome=Outcome.OK,
         action=action,
-        bucket=one.scope.bucket,
-        target=f"{one.scope.framework}/{one.check}",
-        after=one.state,
-        detail=one.why or one.proof,
+        bucket=status.scope.bucket,
+        target=f"{status.scope.framework}/{status.check}",
+        after=status.state,
+        detail=status.why or status.proof,
     )

@@ -57,7 +57,7 @@ class CheckStore:
         return await self._statuses.find(folder_of(scope))
 
     async def statuses(self, prefix: str = "") -> list[ScopeStatus]:
-        return [kept.value async for kept in self._statuses.each(prefix)]
+        return [record.value async for record in self._statuses.each(prefix)]
 
     async def write(
         self, scope: Scope, old: Kept[ScopeStatus] | None, new: ScopeStatus | None, *events: RecordEvent
@@ -69,7 +69,7 @@ class CheckStore:
             SetRecord(
                 path=f"{STATUSES}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
             ),
-            *(SetRecord(path=f"{HISTORY}/{folder}{numbered(one.at_ms)}", body=to_json(one)) for one in entries),
+            *(SetRecord(path=f"{HISTORY}/{folder}{numbered(entry.at_ms)}", body=to_json(entry)) for entry in entries),
             *(() if new else (SetRecord(path=f"{SEARCHES}/{folder}", body=b""),)),
         )
         command = SetRecords(records=records, events=events)
@@ -82,9 +82,9 @@ class CheckStore:
     async def standings(self, scope: Scope) -> tuple[CheckStatus, ...]:
         """Returns every check of the framework. Without a bucket, each has its worst state in any enabled scope."""
         now = self._clock.unix_ms()
-        found = [one for status in await self._bearing_on(scope) for one in status.current(now)]
+        results = [result for status in await self._find_relevant_statuses(scope) for result in status.current(now)]
         return tuple(
-            worst([one for one in found if one.check is check] or [unassessed(check, scope, NOT_ENABLED)])
+            worst([result for result in results if result.check is check] or [unassessed(check, scope, NOT_ENABLED)])
             for check in checks_of(scope.framework)
         )
 
@@ -96,21 +96,21 @@ class CheckStore:
         `corrections` are further timelines. At each moment, the worst state applies.
         """
         timelines = (await self.timelines(scope, from_ms, to_ms)).values()
-        found = {}
+        periods = {}
         for check in checks_of(scope.framework):
-            found[check] = periods_of(check, (*timelines, *corrections.get(check, ())), from_ms, to_ms)
+            periods[check] = periods_of(check, (*timelines, *corrections.get(check, ())), from_ms, to_ms)
             await asyncio.sleep(0)
-        return found
+        return periods
 
     async def enabled_since(self, scope: Scope) -> int:
         """Returns when this very scope was last enabled, as far as its history goes back; 0 if it is not enabled."""
         since = 0
-        async for kept in self._entries.each(folder_of(scope)):
-            since = (since or kept.value.at_ms) if kept.value.marks or kept.value.gap else 0
+        async for record in self._entries.each(folder_of(scope)):
+            since = (since or record.value.at_ms) if record.value.marks or record.value.gap else 0
             await asyncio.sleep(0)
         return since
 
-    async def _bearing_on(self, scope: Scope) -> list[ScopeStatus]:
+    async def _find_relevant_statuses(self, scope: Scope) -> list[ScopeStatus]:
         return [status for prefix in _prefixes(scope) for status in await self.statuses(prefix)]
 
     async def timelines(self, scope: Scope, from_ms: int, to_ms: int) -> Mapping[str, Sequence[Entry]]:
@@ -118,19 +118,19 @@ class CheckStore:
         timelines: dict[str, list[Entry]] = defaultdict(list)
         counts, oldest = Counter[str](), dict[str, int]()
         for prefix in _prefixes(scope):
-            async for kept in self._entries.each(prefix):
-                line = timelines[folder := kept.name.rpartition("/")[0] + "/"]
+            async for record in self._entries.each(prefix):
+                line = timelines[folder := record.name.rpartition("/")[0] + "/"]
                 counts[folder] += 1
-                oldest.setdefault(folder, kept.value.at_ms)
-                if kept.value.at_ms <= from_ms:
+                oldest.setdefault(folder, record.value.at_ms)
+                if record.value.at_ms <= from_ms:
                     line.clear()
-                if kept.value.at_ms < to_ms:
-                    line.append(kept.value)
+                if record.value.at_ms < to_ms:
+                    line.append(record.value)
                 await asyncio.sleep(0)
         for folder, count in counts.items():
             if count >= ENTRIES_KEPT and oldest[folder] > from_ms:  # what was trimmed may have been a violation
                 timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
-        for status in await self._bearing_on(scope):
+        for status in await self._find_relevant_statuses(scope):
             if status.is_stale(self._clock.unix_ms()):
                 timelines[folder_of(status.scope)].append(Entry(at_ms=status.looked_ms + 1, gap=True))
         return timelines

@@ -1,7 +1,7 @@
-"""Puts each end of a protection into the audit trail, also one that another region has brought about.
+"""Records the end of each protection in the audit log, even if another region ended it.
 
-Control writes the event in the transaction that ends the protection. The cursor moves only once the trail has the
-record, so a crash may repeat a record, and loses none.
+The control group writes an event in the transaction that ends the protection. The cursor advances only after the audit
+log has the record, so a crash may repeat a record but loses none.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ _ONE = "audited"
 
 @frozen
 class Audited:
-    """The number of the last event that the trail has."""
+    """The number of the last event that the audit log has."""
 
     event: int
 
 
 class EndedProtections:
-    """The worker "compliance.ends", on the leader of control. While nothing ends it asks nobody."""
+    """A worker on the control group's leader. It makes no remote call until a protection ends."""
 
     name = "compliance.ends"
     idle_seconds = 10.0
@@ -47,7 +47,7 @@ class EndedProtections:
         view = self._meta.view
         if not self._meta.leads(CONTROL_GROUP) or view.topology_or_none() is None:
             return Progress.IDLE
-        after = max([self._searched, *(kept.value.event for kept in self._cursors.known(view))])
+        after = max([self._searched, *(cursor.value.event for cursor in self._cursors.known(view))])
         page = view.events(ListEvents(after=after, kinds=(ENDED,), limit=EVENTS_A_TURN))
         for event in page.events:
             await self._audit.record(_event(event))
@@ -63,7 +63,7 @@ def _event(event: EventRow) -> AuditEvent:
         kind=Kind.SYSTEM,
         outcome=Outcome.OK,
         action=ACTION,
-        bucket=next((one.removeprefix(subjects.bucket("")) for one in event.about), ""),
+        bucket=next((subject.removeprefix(subjects.bucket("")) for subject in event.about), ""),
         target=f"event/{event.event}",
         detail=f"{event.text}, by {event.by}" if event.by else event.text,
     )

@@ -1,6 +1,6 @@
 """The check that all APIs run after authentication: it refuses what the enabled frameworks forbid.
 
-Invariants: it decides from this node's memory, and asks control only before it would refuse for lack of news.
+Invariants: it decides from this node's memory, and asks the control group only if that may be stale.
 Operators' calls that touch no object need no grant and no assigned token, so nothing here can lock them out.
 """
 
@@ -36,9 +36,9 @@ _UNATTENDED = frozenset(
     }
 )
 """dwctl calls these by itself, so they are no sign of a person."""
-_LOOKS = frozenset({Effect.LIST, Effect.READ})
+_READ_EFFECTS = frozenset({Effect.LIST, Effect.READ})
 _PRESENCE = "Admin/StatObject"
-"""With it a runbook sees that a restore has worked."""
+"""Runbooks may call this method, to confirm that a restore worked."""
 _BEYOND_ITS_KEY = "Admin/ListNeighbours"
 _UPLOADS = frozenset({"PutObject", "UploadPart", "put_blob"})
 _S3_DIGESTS = ("content-md5", "x-amz-trailer", *KIND_OF_HEADER)
@@ -48,7 +48,7 @@ _COPIES = frozenset({"CopyObject", "UploadPartCopy"})
 
 
 class Enforcer:
-    """`check` is a middleware check."""
+    """Enforces the enabled frameworks through the middleware check `check`."""
 
     def __init__(
         self, *, meta: MetaClient, clock: Clock, access: GrantStore, sessions: Sessions, safeguards: Safeguards
@@ -57,12 +57,12 @@ class Enforcer:
         self._access, self._sessions, self._safeguards = access, sessions, safeguards
 
     def check(self, request: Request) -> Awaitable[None] | None:
-        """Raises PermissionDenied, or returns what may raise it."""
+        """Raises PermissionDenied for a forbidden request, or returns an awaitable that finishes the check."""
         switches = switches_of(self._view)
         if not switches.scopes:
             return None
         guard = switches.guard(request.bucket)
-        waiting = None if request.door is Interface.S3 else self._session(request, guard, switches)
+        waiting = None if request.door is Interface.S3 else self._check_session(request, guard, switches)
         writes = request.effect is Effect.WRITE and request.who  # a stranger is refused whatever control says
         if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
             waiting = self._learn_of_new_buckets()
@@ -76,10 +76,10 @@ class Enforcer:
         self._decide(request, guard, switches)
 
     async def _learn_of_new_buckets(self) -> None:
-        """Another node may have made the bucket a moment ago, without encryption."""
+        """Refreshes the control state, since another node may have just created the bucket without encryption."""
         await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
 
-    def _session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
+    def _check_session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
         """A call that only reads the cluster's state needs no session and prolongs none. Monitoring makes those."""
         framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
         if framework is None or request.door not in _WITH_SESSIONS or request.action in _UNATTENDED:
@@ -96,8 +96,8 @@ class Enforcer:
 
     def _decide(self, request: Request, guard: Guard, switches: Switches) -> None:
         try:
-            if guard and _is_of_data(request):
-                _require_safe_way(request, guard)
+            if guard and _is_data_request(request):
+                _require_secure_access(request, guard)
                 self._admit(request, guard, switches)
             if request.effect is Effect.ADMIN or request.effect is Effect.POLICY or request.message is not None:
                 self._safeguards.check(request, switches)
@@ -111,7 +111,7 @@ class Enforcer:
             holder = self._access.require_person(request, guard[CheckId.UNIQUE_USER])
             request.notes += f"person={holder.person}"
             if CheckId.PURPOSE in guard and request.effect in OF_OBJECTS and request.bucket:
-                grant = self._grant(request, holder)
+                grant = self._find_grant(request, holder)
                 request.purpose = grant.purpose.value
                 request.notes += f" {'break-glass' if grant.purpose is Purpose.EMERGENCY else 'grant'}={grant.id}"
         if request.effect is Effect.WRITE:
@@ -120,20 +120,20 @@ class Enforcer:
         elif request.whole is not None and request.action in _COPIES:
             self._safeguards.require_inside(request.bucket, request.whole.bucket, switches)
 
-    def _grant(self, request: Request, holder: Holder) -> Grant:
+    def _find_grant(self, request: Request, holder: Holder) -> Grant:
         purpose = request.headers.get(PURPOSE_HEADER) or holder.purpose or ""
         key = "" if request.action == _BEYOND_ITS_KEY else request.key
         return self._access.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose))
 
 
-def _is_of_data(request: Request) -> bool:
+def _is_data_request(request: Request) -> bool:
     """Returns whether it comes from a client of buckets, or from an operator who touches objects."""
     if request.door is Interface.S3 or request.effect in OF_OBJECTS:
         return True
     return request.door is Interface.REST and bool(request.bucket) and "/" not in request.action
 
 
-def _require_safe_way(request: Request, guard: Guard) -> None:
+def _require_secure_access(request: Request, guard: Guard) -> None:
     if not request.who:
         hint = "sign the request with your own key"
         raise refusal(CheckId.ANONYMOUS, None, "requests without credentials are not allowed", hint=hint)
@@ -146,8 +146,8 @@ def _require_safe_way(request: Request, guard: Guard) -> None:
     if request.presigned and CheckId.EGRESS in guard:
         what = "presigned links and forms are not allowed, because anyone can use them"
         raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="sign the request with your own key")
-    looks = request.door is Interface.RUNBOOK and request.effect in _LOOKS and request.action != _PRESENCE
-    if looks and request.bucket and CheckId.EGRESS in guard:
+    reads = request.door is Interface.RUNBOOK and request.effect in _READ_EFFECTS and request.action != _PRESENCE
+    if reads and request.bucket and CheckId.EGRESS in guard:
         what = "runbooks cannot list or read these objects, because all operators can see the run's record"
         raise refusal(CheckId.EGRESS, guard[CheckId.EGRESS], what, hint="send the request directly")
 

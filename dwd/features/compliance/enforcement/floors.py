@@ -1,4 +1,4 @@
-"""What frameworks demand of other settings. Enabling one raises them, and no change may then go below."""
+"""Defines the minimum settings that frameworks require. Enabling one applies them and blocks weaker values."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _GUESSING = Detector.BRUTE_FORCE
 
 @frozen(kw_only=False)
 class Floor:
-    """`suffices` compares a value with `bound`."""
+    """A required bound on one setting. `suffices` compares a value with `bound`."""
 
     check: CheckId
     setting: AnySetting
@@ -58,8 +58,8 @@ FLOORS = (
 
 def unmet(scope: Scope, stored: Stored) -> Iterator[Floor]:
     for floor in FLOORS:
-        asked = floor.check in checks_of(scope.framework) and floor.only in {None, scope.framework}
-        if asked and not (floor.for_new_buckets and scope.bucket) and not floor.holds(stored):
+        applies = floor.check in checks_of(scope.framework) and floor.only in {None, scope.framework}
+        if applies and not (floor.for_new_buckets and scope.bucket) and not floor.holds(stored):
             yield floor
 
 

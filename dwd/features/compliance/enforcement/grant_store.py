@@ -68,11 +68,11 @@ class GrantStore:
         raise refusal(CheckId.UNIQUE_USER, framework, what, hint=hint)
 
     def grant_for(self, need: Need) -> Grant:
-        """Raises PermissionDenied."""
-        grants, canary = self._in_force(self.grants, need), self.canary_grant
+        """Returns the grant that authorizes the access. Raises PermissionDenied."""
+        grants, canary = self._list_active(self.grants, need), self.canary_grant
         if canary is not None and (canary.bucket, canary.person) == (need.bucket, need.person):
             grants.append(canary)
-        return choose(need, grants, lambda: self._in_force(self.emergencies, need))
+        return choose(need, grants, lambda: self._list_active(self.emergencies, need))
 
     async def assign(self, credential: str, person: str, purpose: Purpose | None, *, by: str) -> Holder:
         """Assigns an access key or a token to a person. Raises InvalidArgument, NotFound, Conflict."""
@@ -93,22 +93,24 @@ class GrantStore:
     async def grant(self, spec: Grant, seconds: int) -> Grant:
         """Adds a grant for `seconds`, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""
         _require_ordinary(spec.purpose)
-        made = await self._made(spec, seconds)
-        held = [one async for _, one in self.grants.each(f"{made.bucket}/{made.person}/")]
-        same = (made.role, made.purpose, made.prefix)
-        if old := next((one for one in held if (one.role, one.purpose, one.prefix) == same), None):
-            made = replace(made, id=old.id)
+        grant = await self._build_grant(spec, seconds)
+        held = [existing async for _, existing in self.grants.each(f"{grant.bucket}/{grant.person}/")]
+        same = (grant.role, grant.purpose, grant.prefix)
+        if old := next(
+            (existing for existing in held if (existing.role, existing.purpose, existing.prefix) == same), None
+        ):
+            grant = replace(grant, id=old.id)
         elif len(held) >= GRANTS_PER_PERSON_MAX:
             message = f"a person can have at most {GRANTS_PER_PERSON_MAX} grants per bucket"
             raise Busy("compliance.grants", message, hint="revoke some grants, or use a shorter prefix")
-        await self.grants.put(made.name, made)
-        return made
+        await self.grants.put(grant.name, grant)
+        return grant
 
     async def revoke(self, grant_id: str) -> Grant:
-        """Raises NotFound."""
-        found = await _find(self.grants, grant_id, "grant")
-        await self.grants.remove(found.name)
-        return found
+        """Removes a grant and returns it. Raises NotFound."""
+        grant = await _find(self.grants, grant_id, "grant")
+        await self.grants.remove(grant.name)
+        return grant
 
     async def break_glass(self, spec: Grant, seconds: int) -> Grant:
         """Gives emergency access. Raises PermissionDenied without a reason or for too long; and as `grant` does."""
@@ -123,37 +125,39 @@ class GrantStore:
             raise refused(what, hint="explain the emergency to the reviewer in one sentence")
         if spec.role is GrantRole.CUSTODIAN:
             raise refused("emergency access does not allow deletion", hint="request the role reader or editor")
-        made = await self._made(replace(spec, purpose=Purpose.EMERGENCY), seconds)
-        text = f"{made.person} opened emergency access to {made.bucket} for {format_duration(seconds)}: {made.reason}"
-        about = (subjects.bucket(made.bucket),)
+        grant = await self._build_grant(replace(spec, purpose=Purpose.EMERGENCY), seconds)
+        text = (
+            f"{grant.person} opened emergency access to {grant.bucket} for {format_duration(seconds)}: {grant.reason}"
+        )
+        about = (subjects.bucket(grant.bucket),)
         event = RecordEvent(
-            kind="compliance.break_glass", text=text, about=about, severity=Severity.WARNING, by=made.by
+            kind="compliance.break_glass", text=text, about=about, severity=Severity.WARNING, by=grant.by
         )
         await record(self._meta, event, deadline=self._deadline())
-        await self.emergencies.put(made.name, made)
-        return made
+        await self.emergencies.put(grant.name, grant)
+        return grant
 
     async def close(self, emergency_id: str) -> Grant:
         """Ends emergency access before its time. Raises NotFound."""
-        found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
-        return await self.emergencies.update(found.name, lambda kept: _ended(kept or found, now))
+        grant, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
+        return await self.emergencies.update(grant.name, lambda stored: _end_at(stored or grant, now))
 
     async def review(self, emergency_id: str, *, justified: bool, note: str, by: str) -> Grant:
         """Records another person's review, and ends the access. Raises NotFound, PermissionDenied, Conflict."""
         note = kept_remark(note, "compliance.bad_text", "a note")
-        found, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
-        if by in {found.person, found.by}:
+        emergency, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
+        if by in {emergency.person, emergency.by}:
             what, hint = "you cannot review your own emergency access", "ask another admin or an auditor"
             raise refusal(CheckId.BREAK_GLASS, Framework.HIPAA, what, hint=hint)
 
-        def reviewed(kept: Grant | None) -> Grant:
-            grant = kept or found
+        def add_review(stored: Grant | None) -> Grant:
+            grant = stored or emergency
             if grant.review is not None:
                 message = f"{grant.review.by} has already reviewed {grant.id}"
                 raise Conflict("compliance.reviewed", message, hint="see `dwctl compliance break-glass list`")
-            return replace(_ended(grant, now), review=Review(justified=justified, note=note, by=by, at_ms=now))
+            return replace(_end_at(grant, now), review=Review(justified=justified, note=note, by=by, at_ms=now))
 
-        return await self.emergencies.update(found.name, reviewed)
+        return await self.emergencies.update(emergency.name, add_review)
 
     async def sweep(self) -> None:
         """Removes the records of deleted keys and buckets, expired grants, and the oldest reviews."""
@@ -161,20 +165,24 @@ class GrantStore:
         async for name, _ in self.holders.each():
             if view.access_key(name).key is None and view.api_token(name) is None:
                 await self.holders.remove(name)
-        async for name, one in self.grants.each():
-            row = view.bucket(one.bucket)
-            if one.is_over(now) or row is None or row.created != one.bucket_created:
-                await self.grants.remove_unchanged(name, one)
-        reviewed = sorted([(one.from_ms, name) async for name, one in self.emergencies.each() if one.review])
+        async for name, grant in self.grants.each():
+            row = view.bucket(grant.bucket)
+            if grant.is_over(now) or row is None or row.created != grant.bucket_created:
+                await self.grants.remove_unchanged(name, grant)
+        reviewed = sorted([(grant.from_ms, name) async for name, grant in self.emergencies.each() if grant.review])
         for _, name in reviewed[:-REVIEWED_KEPT]:
             await self.emergencies.remove(name)
 
-    def _in_force(self, records: VerifiedRecords[Grant], need: Need) -> list[Grant]:
+    def _list_active(self, records: VerifiedRecords[Grant], need: Need) -> list[Grant]:
         row, now = self._meta.view.bucket(need.bucket), self._clock.unix_ms()
         held = records.known(f"{need.bucket}/{need.person}/").values()
-        return [one for one in held if row is not None and one.bucket_created == row.created and not one.is_over(now)]
+        return [
+            grant
+            for grant in held
+            if row is not None and grant.bucket_created == row.created and not grant.is_over(now)
+        ]
 
-    async def _made(self, spec: Grant, seconds: int) -> Grant:
+    async def _build_grant(self, spec: Grant, seconds: int) -> Grant:
         PERSON.check(spec.person)
         KEY.check(spec.prefix)
         spec = replace(spec, reason=kept_remark(spec.reason, "compliance.bad_text"))
@@ -198,13 +206,13 @@ class GrantStore:
 
 
 async def _find(records: VerifiedRecords[Grant], wanted: str, noun: str) -> Grant:
-    for found in [one async for _, one in records.each() if one.id == wanted]:
-        return found
+    for match in [grant async for _, grant in records.each() if grant.id == wanted]:
+        return match
     hint = f"see `dwctl compliance {noun} list`"
     raise NotFound("compliance.no_such_grant", f"{noun} {wanted[:32]!r} not found", hint=hint)
 
 
-def _ended(emergency: Grant, now_ms: int) -> Grant:
+def _end_at(emergency: Grant, now_ms: int) -> Grant:
     return replace(emergency, until_ms=min(emergency.until_ms, now_ms))
 
 

@@ -11,7 +11,7 @@ REPAIR_REPORTED_SECONDS = 15 * 60
 
 
 class SettingsRepairs:
-    """Remembers that a scan found other settings in this node's replica than were written."""
+    """Remembers that a scan found corrupt or edited settings in this node's replica."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock, self._until_ms = clock, 0

@@ -32,7 +32,7 @@ _Rule = Callable[[Request, Switches], None]
 
 
 class Safeguards:
-    """Everything is decided from this node's copy of control. Checks raise PermissionDenied."""
+    """Checks administrative changes against this node's control state, and raises PermissionDenied."""
 
     def __init__(self, dr: DrContext, access: GrantStore) -> None:
         self._view, self._access = dr.meta.view, access
@@ -40,19 +40,19 @@ class Safeguards:
         self._rules: Mapping[str, _Rule] = {
             "Admin/CreateBucket": _keep_encryption,
             "Backups/RemoveBackupPolicy": self._keep_backups,
-            "Browsing/ShareObject": _share_nothing,
+            "Browsing/ShareObject": _forbid_share_links,
             "BucketConfiguration/SetBucketPolicy": self._keep_private,
             "ClusterFile/SetBucketSetting": self._check_bucket_setting,
-            "Conflicts/ResolveConflict": _merge_nowhere_else,
-            "Conflicts/SetConflictStrategy": _merge_nowhere_else,
+            "Conflicts/ResolveConflict": _forbid_merge_hooks,
+            "Conflicts/SetConflictStrategy": _forbid_merge_hooks,
             "DeleteBucketEncryption": _keep_encryption,
             "DeletePublicAccessBlock": self._keep_private,
             "Drills/ScheduleDrill": self._keep_drills,
-            "Jobs/PlanJob": self._job,  # a plan counts the keys under any prefix, and so could spell them out
-            "Jobs/StartJob": self._job,
+            "Jobs/PlanJob": self._check_job,  # a plan counts the keys under any prefix, and so could spell them out
+            "Jobs/StartJob": self._check_job,
             "Keys/SetBucketAtRest": _keep_encryption,
             "PutPublicAccessBlock": self._keep_private,
-            **dict.fromkeys(OUTLETS.values(), self._tell_nobody),
+            **dict.fromkeys(OUTLETS.values(), self._forbid_name_leaks),
         }
 
     def check(self, request: Request, switches: Switches) -> None:
@@ -60,7 +60,7 @@ class Safeguards:
             rule(request, switches)
 
     def require_inside(self, source: str, target: str, switches: Switches) -> None:
-        """Objects go only to a bucket that is under every framework which keeps them in."""
+        """Refuses a copy unless the target has every framework that restricts egress from the source."""
         for scope in switches.asking(CheckId.EGRESS):
             if scope.bucket in {"", source} and scope.framework not in switches.frameworks(target):
                 hint = (
@@ -72,14 +72,14 @@ class Safeguards:
                 )
 
     def policies_of(self, bucket: str) -> Iterator[tuple[str, str]]:
-        """Yields name and repository of each policy that backs the whole bucket up; without one, the cluster."""
-        for kept in self._policies.known(self._view):
-            if kept.value.scope.bucket in {"", bucket} and not kept.value.scope.prefix:
-                yield kept.name, kept.value.repo
+        """Yields (name, repository) for each policy that covers the whole bucket, or with "" the whole cluster."""
+        for policy in self._policies.known(self._view):
+            if policy.value.scope.bucket in {"", bucket} and not policy.value.scope.prefix:
+                yield policy.name, policy.value.repo
 
     def drills(self) -> list[str]:
         """Returns the scenarios that are drilled on a schedule."""
-        return [kept.name.removeprefix(SCHEDULES) for kept in self._schedules.known(self._view, SCHEDULES)]
+        return [entry.name.removeprefix(SCHEDULES) for entry in self._schedules.known(self._view, SCHEDULES)]
 
     def missing_grant(self, job: JobRow) -> str:
         """Returns what a job has to wait for because its starter's grant has ended, or nothing."""
@@ -88,13 +88,13 @@ class Safeguards:
             return ""
         starter = Request(door=Interface.GRPC, who=job.asked_by, credential=name)
         try:
-            for access in job_accesses(job.kind, {one.name: one.value for one in job.arguments}):
+            for access in job_accesses(job.kind, {argument.name: argument.value for argument in job.arguments}):
                 self._require_grant(starter, *access, switches_of(self._view))
         except PermissionDenied as error:
             return f"a grant for {job.asked_by}, who started the job: {error.message}"
         return ""
 
-    def _job(self, request: Request, switches: Switches) -> None:
+    def _check_job(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         arguments = dict(message.arguments)
         source = target = ""
@@ -127,20 +127,23 @@ class Safeguards:
         """Applies the rule of the S3 operation that changes the same setting."""
         message: Any = request.message
         if action := OUTLETS.get(message.name.removesuffix("s")):
-            self._tell_nobody(replace(request, action=action), switches)
+            self._forbid_name_leaks(replace(request, action=action), switches)
         elif message.name == "block_public_access" and message.content != '{"block_public_access":true}':
             self._keep_private(request, switches)
 
     def _keep_private(self, request: Request, switches: Switches) -> None:
-        """The block is what refuses public policies and lists. One that is incomplete may be changed, to mend it."""
+        """Refuses to lift a complete public access block. An incomplete one may be changed, so it can be fixed."""
         framework = switches.guard(request.bucket).get(CheckId.EGRESS)
         lifts = getattr(request.message, "allow_public", True)
         if framework and lifts and stored_block(self._view.documents(request.bucket)) == ALL_BLOCKED:
             what, hint = "public access must stay blocked", "list each user in the bucket policy instead"
             raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
-    def _tell_nobody(self, request: Request, switches: Switches) -> None:
-        """The same operation removes such a document, so it is allowed while there is one."""
+    def _forbid_name_leaks(self, request: Request, switches: Switches) -> None:
+        """Refuses to set up access logs or notifications.
+
+        The same operation removes them, so it is allowed while they are configured.
+        """
         framework, documents = switches.guard(request.bucket).get(CheckId.EGRESS), self._view.documents(request.bucket)
         if framework and not any(documents.get(kind) for kind, action in OUTLETS.items() if action == request.action):
             what = "access logs and notifications would expose object names"
@@ -173,12 +176,12 @@ def how_to_encrypt(bucket: str) -> str:
 
 
 def _is_last(request: Request, name: str, names: list[str]) -> bool:
-    """A canary is judged as if there were no others. Else a cluster that has two could never test this."""
+    """Returns whether `name` is the only one left. Self-tests ignore the others, so they work with several."""
     return name in names and (len(names) == 1 or request.canary)
 
 
 def _keep_encryption(request: Request, switches: Switches) -> None:
-    """Going back to the cluster's default is refused too, for that may be not to encrypt."""
+    """Refuses to turn encryption off, or to reset it to the cluster's default, which may be off."""
     framework = switches.guard(request.bucket).get(CheckId.ENCRYPTION)
     if framework and getattr(request.message, "encryption", "off") not in {"", "on"}:
         raise refusal(
@@ -189,7 +192,7 @@ def _keep_encryption(request: Request, switches: Switches) -> None:
         )
 
 
-def _merge_nowhere_else(request: Request, switches: Switches) -> None:
+def _forbid_merge_hooks(request: Request, switches: Switches) -> None:
     message: Any = request.message
     framework = switches.guard(request.bucket).get(CheckId.EGRESS)
     if framework and (message.hook or getattr(message, "keep", "") == "merged"):
@@ -197,7 +200,7 @@ def _merge_nowhere_else(request: Request, switches: Switches) -> None:
         raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
 
-def _share_nothing(request: Request, switches: Switches) -> None:
+def _forbid_share_links(request: Request, switches: Switches) -> None:
     if framework := switches.guard(request.bucket).get(CheckId.EGRESS):
         what, hint = (
             "share links are not allowed, because anyone can use them",

@@ -113,17 +113,17 @@ class SelfTestClient:
 
     @contextmanager
     def issued(self, persona: Persona, bucket: str) -> Iterator[Keys]:
-        made = new_access_key()
-        caller = Caller(user=NAME, access_key=made.id, admin=persona is Persona.OWNER)
-        self.keys[made.id] = Credential(caller=caller, secret=made.secret)
+        key = new_access_key()
+        caller = Caller(user=NAME, access_key=key.id, admin=persona is Persona.OWNER)
+        self.keys[key.id] = Credential(caller=caller, secret=key.secret)
         if persona.value >= Persona.PERSON.value:
-            self._access.canary_holders[made.id] = Holder(person=NAME)
+            self._access.canary_holders[key.id] = Holder(person=NAME)
         try:
             with self._granted(bucket if persona.value >= Persona.GRANTED.value else ""):
-                yield Keys(access_key=made.id, secret_key=made.secret)
+                yield Keys(access_key=key.id, secret_key=key.secret)
         finally:
-            del self.keys[made.id]
-            self._access.canary_holders.pop(made.id, None)
+            del self.keys[key.id]
+            self._access.canary_holders.pop(key.id, None)
 
     async def send(
         self, keys: Keys | None, bucket: str, request: S3Request, *, plain: bool = False, presigned: bool = False
@@ -217,8 +217,8 @@ class SelfTestClient:
         try:
             yield seen, admitted
         finally:
-            middleware.screens = [one for one in middleware.screens if one is not first]
-            middleware.checks = [one for one in middleware.checks if one is not last]
+            middleware.screens = [hook for hook in middleware.screens if hook is not first]
+            middleware.checks = [hook for hook in middleware.checks if hook is not last]
 
 
 def _is_hung_up(error: Exception) -> bool:

@@ -1,7 +1,7 @@
-"""Automatic logoff of operators and tokens. Each node notes their use in memory, and tells control a little later.
+"""Logs off idle operators and tokens. Each node tracks activity in memory and saves it to the control group later.
 
-Invariants: a session never lasts longer than the limit. It may end early on another node, or after a restart, by the
-time that control is behind: a fifteenth of the limit, and one rest of the worker.
+Invariants: a session never outlasts the idle limit. On another node or after a restart, it may end early. The
+difference is at most a fifteenth of the limit, plus one worker interval.
 """
 
 from __future__ import annotations
@@ -55,8 +55,8 @@ class Sessions:
         return LOGOFF.of(self._meta.view.topology()) * 1_000
 
     def use(self, subject: str, framework: Framework) -> Awaitable[None] | None:
-        """Counts a request as use. What it returns for a session that seems over raises PermissionDenied if it is."""
-        if self._is_in_force(subject):
+        """Records activity. If the session seems expired, returns an awaitable that may raise PermissionDenied."""
+        if self._is_active(subject):
             self._begin(subject)
             return None
         return self._ask(subject, framework)
@@ -66,7 +66,7 @@ class Sessions:
 
         Under a `framework`, the session of a single sign-on cannot begin again. Raises PermissionDenied for that.
         """
-        if framework and self._signed_on_ms(subject) and not self._is_in_force(subject):
+        if framework and self._signed_on_ms(subject) and not self._is_active(subject):
             await self._ask(subject, framework)
         self._begin(subject)
         with suppress(DwError, TimeoutError):
@@ -81,18 +81,18 @@ class Sessions:
 
     async def sweep(self) -> None:
         """Removes the records of tokens that are gone."""
-        async for kept in self._records.each("token/"):
-            if self._meta.view.api_token(kept.name.split("/")[1]) is None:
-                await self._records.remove(kept.name)
+        async for record in self._records.each("token/"):
+            if self._meta.view.api_token(record.name.split("/")[1]) is None:
+                await self._records.remove(record.name)
 
     async def _ask(self, subject: str, framework: Framework) -> None:
-        """This node's copy may lack a sign-in that another node took a moment ago."""
+        """Rechecks a session with the control group, since another node may have just accepted a sign-in."""
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
                 await self._records.find(f"{subject}/")
-        if self._is_in_force(subject):
+        if self._is_active(subject):
             self._begin(subject)
-        elif self._used_here(subject) or self._saved(subject):
+        elif self._local_use_ms(subject) or self._saved(subject):
             what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
             hint = "sign in again: run `dwctl login`" if self._signed_on_ms(subject) else _AGAIN
             raise refusal(CheckId.LOGOFF, framework, what, hint=hint)
@@ -110,11 +110,11 @@ class Sessions:
         if subject not in self.canaries:
             self._unsaved[subject] = self._clock.unix_ms()
 
-    def _is_in_force(self, subject: str) -> bool:
+    def _is_active(self, subject: str) -> bool:
         ended_ms = self._clock.unix_ms() - self.limit_ms
-        return self._used_here(subject) > ended_ms or self._saved(subject) > ended_ms
+        return self._local_use_ms(subject) > ended_ms or self._saved(subject) > ended_ms
 
-    def _used_here(self, subject: str) -> int:
+    def _local_use_ms(self, subject: str) -> int:
         return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._signed_on_ms(subject)
 
     def _signed_on_ms(self, subject: str) -> int:
@@ -124,4 +124,4 @@ class Sessions:
         return stamp_ms(row.created) if row is not None and row.created_by.startswith(SINGLE_SIGN_ON) else 0
 
     def _saved(self, subject: str) -> int:
-        return max((kept.value.at_ms for kept in self._records.known(self._meta.view, f"{subject}/")), default=0)
+        return max((use.value.at_ms for use in self._records.known(self._meta.view, f"{subject}/")), default=0)

@@ -1,6 +1,6 @@
-"""Compares the settings in this node's database with a sealed baseline and the history that follows it.
+"""Compares the settings in this node's database with an authenticated baseline and the history after it.
 
-Every node does so, because a hand may have changed one replica only. A node that finds something says so in a record.
+Every node does so, because a direct edit may affect only one replica. A node reports any drift in a record.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ _ONE = "settings"
 class Drift:
     what: str
     violations: dict[str, CheckFinding] = field(default_factory=dict)
-    """By check, what the node's own configuration violates. Release 1.1 passes over it."""
+    """The violations in the node's own configuration, by check. Release 1.1 ignores this field."""
 
 
 class SettingsWatch:
-    """The worker "compliance.settings". `names` are those of the settings; control keeps other texts beside them."""
+    """The worker that detects drift. `names` lists the real settings, since their table holds other values too."""
 
     name = "compliance.settings"
     idle_seconds = 30.0
@@ -76,44 +76,47 @@ class SettingsWatch:
             return Progress.IDLE
         # Violations are told before any framework is enabled, so that its first assessment is right.
         own, nothing = hex_id(self._node), Drift(what="")
-        reported = next((kept.value for kept in self._drifts.known(view, own)), nothing)
-        found = Drift(what=self._own_drift() if is_sealed else reported.what, violations=self._own_violations())
-        if found != reported:
-            await (self._drifts.remove(own) if found == nothing else self._drifts.put(own, found))
+        reported = next((record.value for record in self._drifts.known(view, own)), nothing)
+        drift = Drift(what=self._own_drift() if is_sealed else reported.what, violations=self._own_violations())
+        if drift != reported:
+            await (self._drifts.remove(own) if drift == nothing else self._drifts.put(own, drift))
         return Progress.IDLE
 
     def violation_elsewhere(self, check: CheckId) -> CheckFinding | None:
         """Returns what another member has reported of its own configuration."""
         topology = self._meta.view.topology()
-        for kept in self._drifts.known(self._meta.view):
-            node = NodeId(parse_hex_id(kept.name))
-            if node != self._node and topology.node(node) and (found := kept.value.violations.get(check)):
-                return replace(found, why=f"{found.why} ({node_name(topology, node)})")
+        for record in self._drifts.known(self._meta.view):
+            node = NodeId(parse_hex_id(record.name))
+            if node != self._node and topology.node(node) and (finding := record.value.violations.get(check)):
+                return replace(finding, why=f"{finding.why} ({node_name(topology, node)})")
         return None
 
     async def seal(self) -> None:
-        """Takes the settings as they are for the baseline, unless there is one that holds."""
+        """Saves the current settings as the baseline, unless a valid one exists."""
         _ = [name async for name, _ in self._baselines.each()]
         if self.look()[0] is None:
             rows, history = self._meta.view.stored_settings()
             await self._baselines.put(_ONE, taken(filter(self._is_setting, rows), history.version))
 
     async def take_over(self, scope: Scope) -> None:
-        """Does what enabling does besides the switch, for one that came from another region: it seals the first
-        baseline, and raises the settings that the framework demands. Raises Conflict if they change meanwhile.
+        """Finishes enabling a framework that another region switched on.
+
+        It saves the first baseline and applies the required settings. Raises Conflict if they change meanwhile.
         """
         view = self._meta.view
-        if not view.has_records(KIND) and not view.has_records(STATUSES):  # else a hand has removed the baseline
+        if not view.has_records(KIND) and not view.has_records(STATUSES):  # else a direct edit removed the baseline
             await self.seal()
         rows, history = view.stored_settings()
         floors = unmet(scope, Texts({row.name: row.value for row in rows}))
-        if edits := tuple(SettingEdit(key=one.setting.name, value=one.setting.kind.store(one.bound)) for one in floors):
+        if edits := tuple(
+            SettingEdit(key=floor.setting.name, value=floor.setting.kind.store(floor.bound)) for floor in floors
+        ):
             reason = f"required by {scope.framework.label}"
             change = ChangeSettings(edits=edits, by=self.name, reason=reason, expected=history.version)
             await self._meta.control(change, deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def look(self) -> tuple[Baseline | None, dict[str, str]]:
-        """Returns what the settings should be, or None where that cannot be told; and what they are."""
+        """Returns the expected settings, or None if they cannot be determined, and the stored settings."""
         baseline = self._baselines.known().get(_ONE)
         rows, history = self._meta.view.stored_settings()
         stored = {row.name: row.value for row in rows if self._is_setting(row) and not self._is_orphan(row.name)}
@@ -123,12 +126,12 @@ class SettingsWatch:
         """Says what was changed by hand on any node. It is empty while all is well."""
         view = self._meta.view
         topology = view.topology()
-        reported = {NodeId(parse_hex_id(kept.name)): kept.value.what for kept in self._drifts.known(view)}
+        reported = {NodeId(parse_hex_id(record.name)): record.value.what for record in self._drifts.known(view)}
         reported[self._node] = self._own_drift()
-        found = (
+        messages = (
             f"on {node_name(topology, node)}, {what}" for node, what in reported.items() if what and topology.node(node)
         )
-        return min(found, default="")
+        return min(messages, default="")
 
     def _own_drift(self) -> str:
         expected, stored = self.look()
@@ -145,7 +148,7 @@ class SettingsWatch:
         return split_key(row.name)[0] in self._names
 
     def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
-        """Returns whether a value went with its owner. A bucket that was made after the change is another one."""
+        """Returns whether an override's node or bucket is gone. A bucket created after the change does not count."""
         view, (_, scope) = self._meta.view, split_key(key)
         if scope.bucket and is_switch(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
             return False

@@ -82,7 +82,7 @@ class VerifiedRecords(Generic[V]):
     async def _row(self, path: str) -> RecordRow | None:
         query = ListRecords(prefix=path, limit=1)
         answer = await self._meta.read(query, deadline=self._clock.monotonic() + CALL_SECONDS)
-        return next((one for one in answer.records if one.path == path), None)
+        return next((row for row in answer.records if row.path == path), None)
 
     def _open(self, row: RecordRow) -> tuple[str, V] | None:
         with suppress(Corrupt, VersionRefused):

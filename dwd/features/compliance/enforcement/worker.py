@@ -45,7 +45,9 @@ class ComplianceWorker:
             self._left, self.violations = [], {}
             return Progress.IDLE
         if not self._left:
-            self.violations = {one.scope: _violations(one) for one in await self._assessor.store.statuses()}
+            self.violations = {
+                status.scope: _count_violations(status) for status in await self._assessor.store.statuses()
+            }
             self._left = list(dict.fromkeys((*switches_of(view).scopes, *self.violations)))
             await self._sweep()
         if self._left:
@@ -57,9 +59,9 @@ class ComplianceWorker:
         if scope in switches_of(self._meta.view).scopes:
             if scope not in self.violations:  # it has no status, so the API never enabled it here
                 await self._watch.take_over(scope)
-            self.violations[scope] = _violations(await self._assessor.assess(scope))
+            self.violations[scope] = _count_violations(await self._assessor.assess(scope))
         elif (expected := self._watch.look()[0]) is None or scope in Switches(expected.texts()).scopes:
-            self.violations[scope] = _violations(await self._assessor.switched_off(scope))
+            self.violations[scope] = _count_violations(await self._assessor.switched_off(scope))
         else:
             await self._assessor.close(scope)
             self.violations.pop(scope, None)
@@ -73,5 +75,5 @@ class ComplianceWorker:
                 await self._assessor.store.trim(scope)
 
 
-def _violations(status: ScopeStatus) -> int:
-    return sum(one.state is State.VIOLATED for one in status.standings)
+def _count_violations(status: ScopeStatus) -> int:
+    return sum(check.state is State.VIOLATED for check in status.standings)

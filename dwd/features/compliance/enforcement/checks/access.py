@@ -1,4 +1,4 @@
-"""The checks of who gets in."""
+"""The probes and self-tests for authentication and authorization."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from dwd.objects.s3client.core.requests import Request
 
 @frozen
 class AccessChecks:
-    """`lockout_trial` counts the failures of one key apart from all others, and forgets them afterwards."""
+    """The access checks. `lockout_trial` counts one key's failures in isolation, and discards them afterward."""
 
     view: ControlView
     clock: Clock
@@ -46,9 +46,12 @@ class AccessChecks:
         return answer.require("objects.access_denied", "a read by a user without permission on the bucket")
 
     async def purpose(self, scope: Scope) -> str:
-        bucket, other = await sample_of(self.view, scope), replace(read(), headers={PURPOSE_HEADER: Purpose.RESEARCH})
+        bucket, research = (
+            await sample_of(self.view, scope),
+            replace(read(), headers={PURPOSE_HEADER: Purpose.RESEARCH}),
+        )
         _ = (await self.canary.s3(Persona.PERSON, bucket, read())).require(CheckId.PURPOSE, "a read without a grant")
-        answer = await self.canary.s3(Persona.GRANTED, bucket, other)
+        answer = await self.canary.s3(Persona.GRANTED, bucket, research)
         return answer.require(CheckId.PURPOSE, "a read without a grant, or for another purpose,")
 
     async def minimum_necessary(self, scope: Scope) -> str:
@@ -58,14 +61,14 @@ class AccessChecks:
 
     async def reviews(self, scope: Scope) -> CheckFinding | None:
         late = self.clock.unix_ms() - REVIEW_MS
-        async for _, one in self.access.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
-            if one.review is None and one.is_over(late):
-                why = f"emergency access {one.id} by {one.person} was not reviewed within 3 days"
-                return violation(why, f"run `dwctl compliance break-glass review {one.id}`")
+        async for _, grant in self.access.emergencies.each(f"{scope.bucket}/" if scope.bucket else ""):
+            if grant.review is None and grant.is_over(late):
+                why = f"emergency access {grant.id} by {grant.person} was not reviewed within 3 days"
+                return violation(why, f"run `dwctl compliance break-glass review {grant.id}`")
         return None
 
     async def break_glass(self, _scope: Scope) -> str:
-        """No bucket can have the name that it gives, so nothing would be opened even if it were not refused."""
+        """Tests that invalid emergency access is refused. The bucket name is impossible, so no access can result."""
         spec = {"bucket": NAME, "person": "canary", "reason": "a self-test", "seconds": EMERGENCY_SECONDS_MAX}
         proof = ""
         for wrong in ({"reason": ""}, {"seconds": EMERGENCY_SECONDS_MAX + 1}):
@@ -88,7 +91,7 @@ class AccessChecks:
 
     @property
     def _plain(self) -> bool:
-        """Some refusals come before that of plain HTTP, so they can be tried on a node without TLS too."""
+        """Whether this node lacks TLS. Checks that run before the TLS check can then be tested over plain HTTP."""
         return self.canary.endpoint.pin is None
 
 

@@ -57,11 +57,11 @@ class AuditChecks:
         recorded = await self.canary.s3(Persona.OWNER, bucket, read())
         _ = await self.reader.head(fresh=True)
         query = Query(since_ms=began - SKEW_MS, bucket=bucket, request_id=recorded.request_id, newest_first=True)
-        if not (found := (await self.reader.query(query, limit=1)).records):
+        if not (records := (await self.reader.query(query, limit=1)).records):
             raise NotRefused(
                 "compliance.not_recorded", "a read was not recorded in the audit log", hint="run `dwctl doctor`"
             )
-        return f"{proof}, and a read was logged as audit record {found[0].sequence}"
+        return f"{proof}, and a read was logged as audit record {records[0].sequence}"
 
     async def retention(self, scope: Scope) -> str:
         years = RETENTION_YEARS.of(self.view.topology())
@@ -73,7 +73,7 @@ class AuditChecks:
 
     async def drift(self, _scope: Scope) -> CheckFinding | None:
         hint = "find out who made the edit, then undo it or set the value with dwctl"
-        return violation(found, hint) if (found := self.watch.drift()) else None
+        return violation(drift, hint) if (drift := self.watch.drift()) else None
 
     async def changes(self, scope: Scope) -> str:
         expected, stored = self.watch.look()

@@ -15,11 +15,11 @@ BUCKETS_A_TURN = 50
 
 
 async def buckets_of(view: ControlView, scope: Scope) -> AsyncIterator[BucketRow]:
-    """Yields them by name, and lets the event loop turn between."""
+    """Yields the scope's active buckets in name order, pausing regularly for the event loop."""
     pages = [filter(None, [view.bucket(scope.bucket)])] if scope.bucket else view.bucket_pages()
     for page in pages:
         for number, row in enumerate(page, 1):
-            if row.state is BucketState.ACTIVE and (scope.bucket or not _is_the_clusters_own(view, row)):
+            if row.state is BucketState.ACTIVE and (scope.bucket or not _is_audit_archive(view, row)):
                 yield row
             if number % BUCKETS_A_TURN == 0:
                 await asyncio.sleep(0)
@@ -32,7 +32,7 @@ async def sample_of(view: ControlView, scope: Scope) -> str:
     raise Unavailable("compliance.no_bucket", "there is no bucket to run the self-test on", hint="create a bucket")
 
 
-def _is_the_clusters_own(view: ControlView, row: BucketRow) -> bool:
-    """The sealed audit trail lies in a bucket that a disabled user of the same name owns."""
+def _is_audit_archive(view: ControlView, row: BucketRow) -> bool:
+    """Returns whether this is the audit archive's bucket, which a disabled user of the same name owns."""
     owner = view.user(row.owner) if row.owner == row.name and row.name.startswith(BUCKET_PREFIX) else None
     return owner is not None and owner.standing is Standing.DISABLED

@@ -57,7 +57,7 @@ class ClassChecks:
         return f"every key has a class, and the write check rejected an object without one ({UNCLASSIFIED})"
 
     async def keeping(self, scope: Scope) -> CheckFinding | None:
-        found = False
+        retains_data = False
         async for row in buckets_of(self.view, scope):
             keeps = self.view.classification(row.name).keeps
             if keeps and not row.object_lock:
@@ -66,10 +66,12 @@ class ClassChecks:
             if keeps and (key := self.view.named_key(row.at_rest.named_key)) and key.standing is Standing.DISABLED:
                 why = f"the classes of {row.name} retain data that is unreadable because key {key.name} is disabled"
                 return violation(why, f"run `dwctl keyring enable {key.name}`")
-            found |= keeps
+            retains_data |= keeps
         why = "no class has a retention period or legal hold"
         return (
-            None if found else CheckFinding(state=State.NOT_APPLICABLE, why=why, hint="see `dwctl compliance retain`")
+            None
+            if retains_data
+            else CheckFinding(state=State.NOT_APPLICABLE, why=why, hint="see `dwctl compliance retain`")
         )
 
     async def retention(self, scope: Scope) -> str:
@@ -98,20 +100,20 @@ class ClassChecks:
         return "the job rejected a disposal without a reason, and a disposal of a class under a test legal hold"
 
     async def outside_pci(self, scope: Scope) -> CheckFinding | None:
-        async for _ in self._not_pci(scope):
+        async for _ in self._find_non_pci(scope):
             return None
         return CheckFinding(state=State.NOT_APPLICABLE, why="all data is classified as pci")
 
     async def card_numbers(self, scope: Scope) -> str:
-        async for bucket, label in self._not_pci(scope):
+        async for bucket, label in self._find_non_pci(scope):
             with refusal("a write of a card number", CARD_NUMBER):
-                await self._write(bucket, label, _card_number().encode())
+                await self._write(bucket, label, _generate_card_number().encode())
             unseen = "older, restored and replicated objects were not searched"
             return f"a write of a card number outside the class pci was rejected ({CARD_NUMBER}); {unseen}"
         raise Unavailable("compliance.all_pci", "all data is classified as pci")
 
     async def masking(self, _: Scope) -> str:
-        number = _card_number()
+        number = _generate_card_number()
         event = AuditEvent(at_ms=0, kind=Kind.SYSTEM, outcome=Outcome.OK, action="canary", target=number)
         reported = {
             "a log line": rendered("canary", key=number),
@@ -133,7 +135,7 @@ class ClassChecks:
             for label in classification.labels:
                 yield row.name, classification, label
 
-    async def _not_pci(self, scope: Scope) -> AsyncIterator[tuple[str, Label]]:
+    async def _find_non_pci(self, scope: Scope) -> AsyncIterator[tuple[str, Label]]:
         """Yields where a canary is not PCI. Places with a class come first, for SOC 2 refuses the others sooner."""
         async for bucket, classification, label in self._labels(scope):
             if DataClass.PCI not in classification.of(label.prefix + self_test_key(), _tags(label)):
@@ -142,14 +144,14 @@ class ClassChecks:
             if not self.view.classification(row.name).of(self_test_key(), {}):
                 yield row.name, Label(data_class=DataClass.PUBLIC)
 
-    async def _write(self, bucket: str, at: Label, data: bytes) -> None:
+    async def _write(self, bucket: str, label: Label, data: bytes) -> None:
         await put(
             self.objects,
             TRANSFER,
             bucket,
-            at.prefix + self_test_key(),
+            label.prefix + self_test_key(),
             GivenBody(data),
-            headers=ObjectHeaders(tags=_tags(at)),
+            headers=ObjectHeaders(tags=_tags(label)),
             precondition=_NEVER,
             deadline=self.objects.clock.monotonic() + CALL_SECONDS,
         )
@@ -157,7 +159,7 @@ class ClassChecks:
 
 @contextmanager
 def refusal(what: str, *codes: str) -> Iterator[None]:
-    """Raises NotRefused unless the block ends with one of these codes. Any other error goes on: it came between."""
+    """Raises NotRefused unless the block fails with one of these codes. Unrelated errors propagate."""
     try:
         yield
     except DwError as error:
@@ -188,7 +190,7 @@ def _version(bucket: str, label: Label, now_unix_ms: int) -> ObjectRow:
     )
 
 
-def _card_number() -> str:
-    """Draws a new one each time, so that no list of allowed numbers has it."""
+def _generate_card_number() -> str:
+    """Generates a random valid card number, so that no allowlist contains it."""
     body = f"4{secrets.randbelow(10**14):014}"
     return next(body + digit for digit in "0123456789" if is_card_number(body + digit))

@@ -35,14 +35,14 @@ class ContinuityChecks:
     safeguards: Safeguards
 
     async def backed_up(self, scope: Scope) -> CheckFinding | None:
-        """One policy that is in order is enough."""
-        found = [self._lacking(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
-        if not found:
+        """Returns a violation unless some policy for the scope has a recent, verified backup."""
+        findings = [self._check_policy(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
+        if not findings:
             return violation(f"no backup policy covers {place_of(scope)}", "create one with `dwctl backup policy set`")
-        return found[0] if all(found) else None
+        return findings[0] if all(findings) else None
 
     async def backups(self, scope: Scope) -> str:
-        """The call goes through the checks of the door, and is never carried out."""
+        """Tests that removing the last backup policy is refused. The call is only checked, never executed."""
         names = [name for name, _ in self.safeguards.policies_of(scope.bucket)]
         answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _first(names)})
         return answer.require(CheckId.BACKUPS, "removing the last backup policy")
@@ -64,10 +64,10 @@ class ContinuityChecks:
         return answer.require(CheckId.DRILLS, "removing the last drill schedule")
 
     async def available(self, scope: Scope) -> CheckFinding | None:
-        for one in await SloReader(self.dr.meta, self.clock).current():
-            objective = one.objective
+        for slo in await SloReader(self.dr.meta, self.clock).current():
+            objective = slo.objective
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
-            if concerned and objective.indicator is Indicator.AVAILABILITY and (one.budget_left or 0) < 0:
+            if concerned and objective.indicator is Indicator.AVAILABILITY and (slo.budget_left or 0) < 0:
                 why = f"objective {objective.name} was missed over the last 30 days"
                 return violation(why, f"see `dwctl slo explain {objective.name}`")
         return None
@@ -76,18 +76,22 @@ class ContinuityChecks:
         answer = await plan(self.canary, HOLD_RISKY_WORK, "off")
         return answer.require(CheckId.AVAILABILITY, "allowing risky work without an error budget")
 
-    def _lacking(self, policy: str, repo: str) -> CheckFinding | None:
+    def _check_policy(self, policy: str, repo: str) -> CheckFinding | None:
         view = self.dr.meta.view
         last = next(
-            (kept.value.last for kept in policy_cursors(self.dr).known(view, policy) if kept.name == policy), None
+            (entry.value.last for entry in policy_cursors(self.dr).known(view, policy) if entry.name == policy), None
         )
         if last is None or self._is_older(stamp_ms(last.cut), BACKUP_DAYS_MAX):
             return violation(f"policy {policy} has no backup from the last month", f"run `dwctl backup run {policy}`")
-        given = {kept.name: kept.value for kept in verify_results(self.dr, repo).known(view) if kept.name in set(Depth)}
+        results = {
+            entry.name: entry.value for entry in verify_results(self.dr, repo).known(view) if entry.name in set(Depth)
+        }
         hint = f"run `dwctl backup verify {repo} --depth content`"
-        if any(one.outcome is not Outcome.SUCCESSFUL for one in given.values()):
+        if any(result.outcome is not Outcome.SUCCESSFUL for result in results.values()):
             return violation(f"verification of repository {repo} did not succeed", hint)
-        read_ms = max((one.ended_unix_ms for depth, one in given.items() if depth != Depth.CATALOGUE), default=0)
+        read_ms = max(
+            (result.ended_unix_ms for depth, result in results.items() if depth != Depth.CATALOGUE), default=0
+        )
         if self._is_older(read_ms, BACKUP_DAYS_MAX):
             return violation(f"the content of repository {repo} was not verified in the last month", hint)
         return None

@@ -64,13 +64,13 @@ class CryptoChecks:
             raise NotRefused(
                 "crypto.known_answers", f"{', '.join(failed)} failed", hint="see `dwctl compliance crypto`"
             )
-        server, asked = server_context(), request_certificate()
+        server, csr = server_context(), request_certificate()
         certificate = create_authority(self.cluster, clock=self.clock).sign_node(
-            asked.request, NodeId(1), clock=self.clock
+            csr.request, NodeId(1), clock=self.clock
         )
         try:
             with TemporaryDirectory() as folder:  # `ssl` reads keys from files only; nobody trusts this one
-                (pair := Path(folder, "pair.pem")).write_bytes(certificate + asked.key)
+                (pair := Path(folder, "pair.pem")).write_bytes(certificate + csr.key)
                 server.load_cert_chain(pair)
         except OSError as error:
             raise Unavailable("compliance.no_scratch", f"cannot use a temporary file: {error.strerror}") from error
@@ -88,10 +88,10 @@ class CryptoChecks:
 
 def own_violations(ages: KeyAges, *, signature_v2: bool) -> dict[str, CheckFinding]:
     """Returns, by check, what only this node can see."""
-    found: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if signature_v2 else {}
+    violations: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if signature_v2 else {}
     if (age := ages.of_certificate()).too_old:
-        found[CheckId.KEY_AGE] = _too_old(age)
-    return found
+        violations[CheckId.KEY_AGE] = _too_old(age)
+    return violations
 
 
 def _too_old(age: Age) -> CheckFinding:

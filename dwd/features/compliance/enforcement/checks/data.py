@@ -49,14 +49,16 @@ class DataChecks:
         return f"{proof}, and {await PlaintextSearch(self.objects).prove(scope)}"
 
     async def outlets(self, scope: Scope) -> CheckFinding | None:
-        outward = {one.spec.between.here: job_name(one.job.job) for one in mirrors(self.view) if one.spec.outward}
+        outward = {
+            mirror.spec.between.here: job_name(mirror.job.job) for mirror in mirrors(self.view) if mirror.spec.outward
+        }
         unknown = None
         async for row in buckets_of(self.view, scope):
             if job := outward.get(row.name):
                 return violation(f"job {job} mirrors {row.name} to another server", f"run `dwctl job cancel {job}`")
-            for finding in self._public_access(row.name):
+            for finding in self._find_exposures(row.name):
                 return finding
-            unknown = unknown or self._other_regions(row.name)
+            unknown = unknown or self._check_other_regions(row.name)
         return unknown
 
     async def egress(self, scope: Scope) -> str:
@@ -82,7 +84,7 @@ class DataChecks:
             return proof
         return answer.require("s3.bad_digest", "an upload without a checksum, or with a wrong one,")
 
-    def _public_access(self, bucket: str) -> Iterator[CheckFinding]:
+    def _find_exposures(self, bucket: str) -> Iterator[CheckFinding]:
         documents = self.view.documents(bucket)
         if stored_block(documents) != ALL_BLOCKED:
             yield violation(
@@ -96,10 +98,13 @@ class DataChecks:
         if self.view.replication(bucket).hook:
             yield violation(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
 
-    def _other_regions(self, bucket: str) -> CheckFinding | None:
-        """Encryption travels with a bucket, and the links have TLS. Each region has its own holders and grants."""
+    def _check_other_regions(self, bucket: str) -> CheckFinding | None:
+        """Reports a bucket that other regions serve as not assessed.
+
+        Encryption is replicated and the links use TLS, but each region has its own key holders and grants.
+        """
         federation = self.view.federation()
-        others = [one.name for one in federation.others() if not one.witness] if federation else []
+        others = [region.name for region in federation.others() if not region.witness] if federation else []
         if not others or not self.view.shared_bucket(bucket):
             return None
         why = f"{bucket} is also served in {first_few(others)}, and this region cannot verify enforcement there"

@@ -39,20 +39,20 @@ class PlaintextSearch:
     objects: Context
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
-        """Takes the next step of a search that is under way, and otherwise asks nobody."""
+        """Advances a running search by one step. Without one, it makes no remote call."""
         known = self._records().known(self.objects.meta.view, folder_of(scope))
         if not known or not known[0].value.is_running:
             return None
         search = await self._advance(scope, begin=False)
         if search.found:
-            return violation(_found(search), _STORE_AGAIN)
+            return violation(_describe_plaintext(search), _STORE_AGAIN)
         return None if search.clean_ms else CheckFinding(state=State.NOT_ASSESSED, why=_UNFINISHED, hint=_WAIT)
 
     async def prove(self, scope: Scope) -> str:
         """Returns what the last whole search saw. Raises NotRefused, and Unavailable until a search has ended."""
         search = await self._advance(scope, begin=True)
         if search.found:
-            raise NotRefused("compliance.unencrypted", _found(search), hint=_STORE_AGAIN)
+            raise NotRefused("compliance.unencrypted", _describe_plaintext(search), hint=_STORE_AGAIN)
         if not search.clean_ms:
             raise Unavailable("compliance.searching", _UNFINISHED, hint=_WAIT)
         seen = counted(search.clean_rows, "version")
@@ -62,20 +62,20 @@ class PlaintextSearch:
         records, name = self._records(), folder_of(scope)
 
         async def attempt() -> Search:
-            kept: Kept[Search] | None = await records.find(name)
-            old, now_ms = kept.value if kept else Search(), self.objects.clock.unix_ms()
+            record: Kept[Search] | None = await records.find(name)
+            old, now_ms = record.value if record else Search(), self.objects.clock.unix_ms()
             is_due = old.clean_steps <= 1 or not 0 <= now_ms - old.clean_ms < REPEAT_MS
             search = old.begun(now_ms) if begin and is_due and not old.is_running else old
             if search.is_running:
                 search = await self._step(scope, search)
             if search != old:
-                await records.put(name, search, expected=kept.revision if kept else ABSENT)
+                await records.put(name, search, expected=record.revision if record else ABSENT)
             return search
 
         return await until_uncontended(f"{SEARCHES}/{name}", attempt)
 
     async def _step(self, scope: Scope, search: Search) -> Search:
-        """Stops in front of a page with plaintext, so that the next step looks there again."""
+        """Scans a bounded number of pages. It stops before a page with plaintext, so the next step rechecks it."""
         meta, clock, pages, rows_max = self.objects.meta, self.objects.clock, 0, search.rows + ROWS_A_STEP
         async for row in buckets_of(meta.view, scope):
             if row.name < search.bucket:
@@ -104,5 +104,5 @@ class PlaintextSearch:
         return Records(SEARCHES, Search, meta=self.objects.meta, clock=self.objects.clock)
 
 
-def _found(search: Search) -> str:
+def _describe_plaintext(search: Search) -> str:
     return f"{search.bucket} contains objects written before encryption was enabled"

@@ -1,4 +1,4 @@
-"""Finds settings that were changed by hand: what is stored must be a sealed baseline plus the history since."""
+"""Detects direct edits of settings, which must equal an authenticated baseline plus the history since."""
 
 from __future__ import annotations
 
@@ -32,16 +32,16 @@ def taken(rows: Iterable[SettingRow], version: int) -> Baseline:
 
 
 def advanced(baseline: Baseline, history: SettingsHistory, is_orphan: Callable[[str, Stamp], bool]) -> Baseline | None:
-    """Returns the baseline at the history's newest version, or None where the history does not lead there.
+    """Applies the history to the baseline. Returns None if the history is incomplete.
 
-    The own values of a node or bucket go with it, and the history does not tell. `is_orphan` does.
+    Deleting a node or bucket removes its overrides without a history entry, so `is_orphan` identifies those.
     """
     later = [row for row in reversed(history.changes) if row.version > baseline.version]
     if len({row.version for row in later}) != history.version - baseline.version:
         return None
     values = {**baseline.values, **{row.key: Value(text=row.after, changed=row.changed) for row in later}}
-    kept = {key: value for key, value in values.items() if value.text and not is_orphan(key, value.changed)}
-    return Baseline(version=history.version, values=kept)
+    live = {key: value for key, value in values.items() if value.text and not is_orphan(key, value.changed)}
+    return Baseline(version=history.version, values=live)
 
 
 def differing(expected: Mapping[str, str], stored: Mapping[str, str]) -> list[str]:

@@ -104,7 +104,7 @@ class Grant:
         return "unreviewed" if self.purpose is Purpose.EMERGENCY else "ended"
 
     def covers(self, effect: Effect, key: str) -> bool:
-        """For a listing, `key` is its prefix."""
+        """Returns whether the grant allows the effect on the key, or on a listing's prefix."""
         return effect in EFFECTS[self.role] and key.startswith(self.prefix)
 
 
@@ -120,28 +120,28 @@ class Need:
 
 
 def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequence[Grant]]) -> Grant:
-    """Returns the grant that lets the request in, of those in force. Raises PermissionDenied.
+    """Returns the active grant that authorizes the request. Raises PermissionDenied.
 
     Emergency access is used only where no ordinary grant will do.
     """
-    covering = [one for one in grants if one.covers(need.effect, need.key)]
-    fitting = [one for one in covering if one.purpose == need.purpose] if need.purpose else covering
-    if fitting and all(one.purpose is fitting[0].purpose for one in fitting):
+    covering = [grant for grant in grants if grant.covers(need.effect, need.key)]
+    fitting = [grant for grant in covering if grant.purpose == need.purpose] if need.purpose else covering
+    if fitting and all(grant.purpose is fitting[0].purpose for grant in fitting):
         return fitting[0]
     held = list(grants)
-    for one in () if fitting else emergencies():
-        if one.covers(need.effect, need.key):
-            return one
-        held.append(one)
+    for grant in () if fitting else emergencies():
+        if grant.covers(need.effect, need.key):
+            return grant
+        held.append(grant)
     if covering:
-        given = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
-        purposes = first_few(sorted({one.purpose.value for one in covering}))
+        why = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
+        purposes = first_few(sorted({grant.purpose.value for grant in covering}))
         where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
         hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
-        raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {given}", hint=hint)
+        raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {why}", hint=hint)
     ask = f"ask an admin to run `dwctl compliance grant add {shell_word(need.person)} --bucket {need.bucket} ...`"
     if held:
-        have = first_few((f"{one.role} of {one.prefix or 'all keys'}" for one in held), 3)
+        have = first_few((f"{grant.role} of {grant.prefix or 'all keys'}" for grant in held), 3)
         what = f"{need.person} is {have}, and is not allowed to {need.effect} this"
         raise refusal(CheckId.MINIMUM_NECESSARY, Framework.HIPAA, what, hint=f"a wider grant is required; {ask}")
     hint = f"{ask}; in an emergency, run `dwctl compliance break-glass open`"

@@ -9,9 +9,9 @@ from dwd.base.formats.compliance import CheckId, Scope, State
 from dwd.base.frozen import frozen
 
 CONFIRM_MS = 55_000
-"""A sheet that has not changed is written again after so long, as proof that somebody still looks."""
+"""How often an unchanged status is rewritten, as proof that assessments still run."""
 GAP_MS = 120_000
-"""A sheet that is older counts for nothing, and the time since it was written is a gap."""
+"""An older status is stale, and the time since it was written counts as a gap."""
 GAP_MS_OF_1_1 = 900_000
 NOBODY_LOOKED = "no assessment ran"
 NOT_ENABLED = "the framework was not enabled"
@@ -52,7 +52,7 @@ class Mark:
 
 @frozen
 class Entry:
-    """How the checks of one scope stood from a time on. Without marks, either nobody looked or it was disabled."""
+    """The states of a scope's checks from a time on. Without marks, it was either not assessed or disabled."""
 
     at_ms: int
     marks: tuple[Mark, ...] = ()
@@ -67,21 +67,23 @@ class ScopeStatus:
     looked_ms: int
     standings: tuple[CheckStatus, ...]
     valid_ms: int = GAP_MS_OF_1_1
-    """Daemons up to 1.1 leave it out, and confirm a sheet every 10 minutes."""
+    """Daemons up to 1.1 omit this field, and confirm a status every 10 minutes."""
 
     def is_stale(self, now_ms: int) -> bool:
         return now_ms - self.looked_ms > self.valid_ms
 
     def marks(self) -> tuple[Mark, ...]:
-        return tuple(Mark(check=one.check, state=one.state, why=one.why) for one in self.standings)
+        return tuple(Mark(check=status.check, state=status.state, why=status.why) for status in self.standings)
 
     def current(self, now_ms: int) -> tuple[CheckStatus, ...]:
-        """Returns the standings. Those of a stale sheet count for nothing, except that a violation stays one."""
+        """Returns the checks' statuses. If they are stale, all except violations become "not assessed"."""
         if not self.is_stale(now_ms):
             return self.standings
         return tuple(
-            one if one.state is State.VIOLATED else unassessed(one.check, self.scope, NOBODY_LOOKED, self.looked_ms)
-            for one in self.standings
+            status
+            if status.state is State.VIOLATED
+            else unassessed(status.check, self.scope, NOBODY_LOOKED, self.looked_ms)
+            for status in self.standings
         )
 
 
@@ -90,7 +92,7 @@ def unassessed(check: CheckId, scope: Scope, why: str, since_ms: int = 0) -> Che
 
 
 def entries_between(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: int) -> list[Entry]:
-    """Returns what the history gains when a sheet follows another. None stands for "not enabled"."""
+    """Returns the history entries for a change of status. None means "not enabled"."""
     gained = [Entry(at_ms=old.looked_ms + 1, gap=True)] if old is not None and old.is_stale(now_ms) else []
     if gained or old is None or new is None or old.marks() != new.marks():
         # The clock of a new leader may be behind, and the order of entries must hold all the same.
@@ -101,7 +103,7 @@ def entries_between(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: in
 
 def worst(standings: Iterable[CheckStatus]) -> CheckStatus:
     """Returns the one with the worst state, and of those the oldest."""
-    return max(standings, key=lambda one: (_RANKS[one.state], -one.since_ms))
+    return max(standings, key=lambda status: (_RANKS[status.state], -status.since_ms))
 
 
 def periods_of(
@@ -117,20 +119,20 @@ def periods_of(
     began = from_ms
     for at_ms, number, entry in (*steps, (to_ms, -1, Entry(at_ms=to_ms))):
         if began < (ended := min(at_ms, to_ms)):
-            shown = max(holding.values(), key=lambda one: _RANKS[one.state], default=_DISABLED)
+            shown = max(holding.values(), key=lambda period: _RANKS[period.state], default=_DISABLED)
             if spans and replace(spans[-1], from_ms=0, to_ms=0) == shown:
                 began = spans.pop().from_ms
             spans.append(replace(shown, from_ms=began, to_ms=ended))
             began = ended
         if entry.gap or entry.marks:
-            holding[number] = _reported(check, entry)
+            holding[number] = _to_period(check, entry)
         else:
             holding.pop(number, None)
     return tuple(spans)
 
 
-def _reported(check: CheckId, entry: Entry) -> StatePeriod:
-    mark = next((one for one in entry.marks if one.check is check), None)
+def _to_period(check: CheckId, entry: Entry) -> StatePeriod:
+    mark = next((candidate for candidate in entry.marks if candidate.check is check), None)
     if mark is None:
         return StatePeriod(from_ms=0, to_ms=0, state=State.NOT_ASSESSED, why=NOBODY_LOOKED, gap=True)
     return StatePeriod(from_ms=0, to_ms=0, state=mark.state, why=mark.why)

@@ -12,7 +12,7 @@ from dwd.base.settings.proposal import Texts
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 
 SCOPES_MAX = 200
-"""Each is assessed by itself. Whoever needs more enables the framework for the cluster."""
+"""Each scope is assessed separately. For more buckets, enable the framework cluster-wide."""
 
 Guard = Mapping[CheckId, Framework]
 """The checks that hold in one place, each with the first framework that asks for it."""
@@ -24,7 +24,7 @@ class Switches:
     def __init__(self, texts: Mapping[str, str]) -> None:
         stored = Texts(texts)
         named = dict.fromkeys(filter(None, map(scope_of, sorted(texts))))
-        self.scopes = tuple(one for one in named if ENABLED[one.framework].of(stored, bucket=one.bucket))
+        self.scopes = tuple(scope for scope in named if ENABLED[scope.framework].of(stored, bucket=scope.bucket))
         self.anywhere = _guard(frozenset(scope.framework for scope in self.scopes))
         self.cluster = _guard(self.frameworks(""))
         self._buckets = {scope.bucket: _guard(self.frameworks(scope.bucket)) for scope in self.scopes}
@@ -45,7 +45,7 @@ def is_switch(key: str) -> bool:
 
 
 def refusal(check: CheckId, framework: Framework | None, what: str, *, hint: str) -> PermissionDenied:
-    """Returns the error of an enforcer. Strangers are not told the framework."""
+    """Builds the error for a refused request. `framework` is None for anonymous callers, to hide it from them."""
     control = f"{framework.label}, {check}" if framework else check
     return PermissionDenied(REFUSAL + check, f"{control}: {what}", hint=hint, check=check.value)
 
@@ -56,4 +56,9 @@ def place_of(scope: Scope) -> str:
 
 @cache
 def _guard(frameworks: frozenset[Framework]) -> Guard:
-    return {check: one for one in reversed(Framework) if one in frameworks for check in checks_of(one)}
+    return {
+        check: framework
+        for framework in reversed(Framework)
+        if framework in frameworks
+        for check in checks_of(framework)
+    }
