@@ -69,16 +69,16 @@ class Assessor:
             old = await self.store.find(scope) if test else self.store.known(scope)
             is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
             before = {status.check: status for status in old.value.standings} if old and is_recent else {}
-            found = [
+            statuses = [
                 await self._check_status(check, scope, before.get(check), test=test)
                 for check in checks_of(scope.framework)
             ]
             if scope not in switches_of(self._meta.view).scopes:  # it was disabled meanwhile, so nothing was refused
                 return ScopeStatus(scope=scope, looked_ms=self._clock.unix_ms(), standings=())
             try:
-                return await self._save_status(scope, old, found)
+                return await self._save_status(scope, old, statuses)
             except Conflict:  # another node has looked at the same time
-                return await self._save_status(scope, await self.store.find(scope), found)
+                return await self._save_status(scope, await self.store.find(scope), statuses)
 
     async def switched_off(self, scope: Scope) -> ScopeStatus:
         """Marks every check of a scope as violated, because its framework was disabled by a direct database edit."""

@@ -80,7 +80,7 @@ class Enforcer:
         await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _check_session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
-        """A call that only reads the cluster's state needs no session and prolongs none. Monitoring makes those."""
+        """Checks and extends the caller's session. Reads of cluster state, such as monitoring, are exempt."""
         framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
         if framework is None or request.door not in _WITH_SESSIONS or request.action in _UNATTENDED:
             return None

@@ -136,7 +136,7 @@ class ClassChecks:
                 yield row.name, classification, label
 
     async def _find_non_pci(self, scope: Scope) -> AsyncIterator[tuple[str, Label]]:
-        """Yields where a canary is not PCI. Places with a class come first, for SOC 2 refuses the others sooner."""
+        """Yields non-PCI locations. Classified ones come first, since SOC 2 rejects the others earlier."""
         async for bucket, classification, label in self._labels(scope):
             if DataClass.PCI not in classification.of(label.prefix + self_test_key(), _tags(label)):
                 yield bucket, label
