@@ -28,7 +28,7 @@ _log = structlog.get_logger("dwd.monitor")
 
 
 class DetectionLog:
-    """Each node has one, but only the control leader has detections to write."""
+    """Records and queries detections. Only the control group leader has any to record."""
 
     def __init__(self, audit: AuditLog, reader: AuditReader) -> None:
         self._audit, self._reader = audit, reader
@@ -63,12 +63,12 @@ class DetectionLog:
     async def recorded(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
         """Returns the latest detections, oldest first, and whether there may be earlier ones."""
         query = Query(since_ms=since_ms, action=ACTION, kind=Kind.SYSTEM, newest_first=True)
-        found: list[Record] = []
+        records: list[Record] = []
         cursor = 0
         for _ in range(PAGES_MAX):
             page = await self._reader.query(query, cursor=cursor, limit=limit)
-            found += [one for one in page.records if detector in {None, one.act.code}]
+            records += [record for record in page.records if detector in {None, record.act.code}]
             cursor = page.cursor
-            if not cursor or len(found) > limit:
+            if not cursor or len(records) > limit:
                 break
-        return found[:limit][::-1], bool(cursor) or len(found) > limit
+        return records[:limit][::-1], bool(cursor) or len(records) > limit

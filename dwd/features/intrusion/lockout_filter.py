@@ -35,10 +35,10 @@ class LockoutFilter:
         """Loads the current policy, lockouts and allow-list of the control group."""
         if policy.slow_rate != self._policy.slow_rate:
             self._rates = _rates(policy)
-        held = [one for one in lockouts if policy.watching and self._clock.unix_ms() < one.until_ms]
-        self._policy, self._lockouts, self._allowances = policy, Lockouts(held), allowances
-        self.suspects = frozenset(one.subject.credential for one in held if one.subject.credential)
-        self._next_end_ms = min((one.until_ms for one in held), default=math.inf)
+        active = [lockout for lockout in lockouts if policy.watching and self._clock.unix_ms() < lockout.until_ms]
+        self._policy, self._lockouts, self._allowances = policy, Lockouts(active), allowances
+        self.suspects = frozenset(lockout.subject.credential for lockout in active if lockout.subject.credential)
+        self._next_end_ms = min((lockout.until_ms for lockout in active), default=math.inf)
         self.on_follow(self.suspects)
 
     def seconds_to_lapse(self) -> float:
@@ -54,9 +54,9 @@ class LockoutFilter:
         Guesses are throttled before they are verified. A key's own requests are throttled afterwards, so that an
         attacker cannot use up their rate.
         """
-        for lockout in self._holding(credential, address):
+        for lockout in self._find_lockouts(credential, address):
             if lockout.answer is Action.LOCK:
-                raise self._blocked(credential, address) or _locked_out("the key", lockout)
+                raise self._find_address_block(credential, address) or _build_lockout_error("the key", lockout)
             of_guesses = bool(lockout.subject.place)
             if proved != of_guesses and self._rates.take(lockout.subject.name, self._clock.monotonic()):
                 hint = "an operator can lift the limit with `dwctl security unlock`"
@@ -67,28 +67,32 @@ class LockoutFilter:
 
         Without it a blocked address would learn which keys exist, and a locked guesser which guess was right.
         """
-        lock = next((one for one in self._holding(credential, address) if one.answer is Action.LOCK), None)
-        return self._blocked(credential, address) or (_locked_out("the key", lock) if lock else None)
+        lock = next(
+            (lockout for lockout in self._find_lockouts(credential, address) if lockout.answer is Action.LOCK), None
+        )
+        return self._find_address_block(credential, address) or (
+            _build_lockout_error("the key", lock) if lock else None
+        )
 
-    def _holding(self, credential: str, address: str) -> Iterator[Lockout]:
+    def _find_lockouts(self, credential: str, address: str) -> Iterator[Lockout]:
         """Yields the credential's lockouts that apply to the address."""
         if credential in self.suspects:
             host, network = cidrs_of(address)
             for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
                 lockout = self._lockouts.find(credential, place, self._clock.unix_ms())
-                if lockout is not None and self._holds(lockout, lockout.subject.who, credential, address):
+                if lockout is not None and self._applies_to(lockout, lockout.subject.who, credential, address):
                     yield lockout
 
-    def _blocked(self, credential: str, address: str) -> Unauthenticated | None:
+    def _find_address_block(self, credential: str, address: str) -> Unauthenticated | None:
         """Returns the uniform error for all failures, if the address is blocked."""
         for place in cidrs_of(address):
             if (block := self._lockouts.find("", place, self._clock.unix_ms())) is not None:
                 known = self._directory.credential(credential)
-                if self._holds(block, known.who if known else "", credential, address):
-                    return _locked_out("the address", block)
+                if self._applies_to(block, known.who if known else "", credential, address):
+                    return _build_lockout_error("the address", block)
         return None
 
-    def _holds(self, lockout: Lockout, who: str, credential: str, address: str) -> bool:
+    def _applies_to(self, lockout: Lockout, who: str, credential: str, address: str) -> bool:
         (host, network), now_ms = cidrs_of(address), self._clock.unix_ms()
         if is_allowed(self._allowances, lockout.detector, Subject(who=who, credential=credential, place=host), now_ms):
             return False
@@ -102,6 +106,6 @@ def _rates(policy: Policy) -> Rates:
     return Rates(Rate(per_second=policy.slow_rate, burst=policy.slow_rate))
 
 
-def _locked_out(what: str, lockout: Lockout) -> Unauthenticated:
+def _build_lockout_error(what: str, lockout: Lockout) -> Unauthenticated:
     hint = "an operator can lift the lockout early with `dwctl security unlock`"
     return Unauthenticated(LOCKED_OUT, f"{what} is locked out until {format_time(lockout.until_ms)}", hint=hint)

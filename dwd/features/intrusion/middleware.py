@@ -37,7 +37,7 @@ _READ, _WRITE, _DELETE, _LIST = Effect.READ, Effect.WRITE, Effect.DELETE, Effect
 
 
 class IntrusionMiddleware:
-    """It counts nothing until `watching` is set. The cluster's own self-tests go to `on_canary` instead.
+    """Counts requests once `watching` is set. The cluster's self-tests go to `on_canary` instead.
 
     The `secret` decides which objects are followed for signs of ransomware.
     """
@@ -75,11 +75,11 @@ class IntrusionMiddleware:
         elif request.code in _STOPS:
             _STOPPED.add(request.count, code=request.code)
         elif request.unproven and not request.who:
-            self._failed(request)
+            self._count_failure(request)
         elif request.who or request.bucket:  # else it is a probe, which must not keep an idle cluster talking
-            self._used(request)
+            self._count_use(request)
 
-    def _used(self, request: Request) -> None:
+    def _count_use(self, request: Request) -> None:
         who, effect, bucket = request.who, request.effect, request.bucket
         deleted, regranted, scrambled = False, False, 0
         if not request.code:
@@ -107,7 +107,7 @@ class IntrusionMiddleware:
         elif effect is _LIST:
             use.listed = True
 
-    def _failed(self, request: Request) -> None:
+    def _count_failure(self, request: Request) -> None:
         """Counts a failed sign-in. It trusts the API's error, because a key too new for this node is not a guess."""
         if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None

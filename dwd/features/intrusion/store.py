@@ -32,7 +32,7 @@ FAMILIAR = "security.familiar/"
 ADMINS_MAX = 100
 """Missing an administrator can only make another one seem to be the last."""
 SWEPT_AT_ONCE = 8
-"""Whenever networks are written, so many accounts are looked at to see whether they can be forgotten."""
+"""Each write of known networks also checks this many accounts for expired records."""
 
 
 class IntrusionStore:
@@ -48,17 +48,17 @@ class IntrusionStore:
         self._swept = ""
 
     def lockouts(self) -> list[Lockout]:
-        """Returns those that have ended too."""
-        return [_lockout(row.body) for row in self._view.records(LOCKOUTS)]
+        """Returns all stored lockouts, including expired ones."""
+        return [_decode_lockout(row.body) for row in self._view.records(LOCKOUTS)]
 
     async def newest_lockouts(self) -> list[Lockout]:
-        """Does what `lockouts` does, but asks a quorum."""
+        """Returns all stored lockouts with a quorum read."""
         answer = await self._meta.read(ListRecords(prefix=LOCKOUTS), deadline=self._deadline())
-        return [_lockout(row.body) for row in answer.records]
+        return [_decode_lockout(row.body) for row in answer.records]
 
     def allowances(self) -> list[Allowance]:
-        found = (kept.value for records in self.allow_lists for kept in records.known(self._view))
-        return sorted(found, key=lambda one: one.target)
+        entries = (record.value for records in self.allow_lists for record in records.known(self._view))
+        return sorted(entries, key=lambda entry: entry.target)
 
     def list_for(self, allowance: Allowance) -> Records[Allowance]:
         """Returns the one of `allow_lists` that keeps such an entry."""
@@ -72,15 +72,15 @@ class IntrusionStore:
         if not claimed.isascii():
             return None
         if claimed.startswith(TOKEN_PREFIX):
-            return self._of_token(self._view.api_token(claimed))
-        return _of_key(self._view.access_key(claimed))
+            return self._convert_token(self._view.api_token(claimed))
+        return _convert_key(self._view.access_key(claimed))
 
     def admins(self) -> Sequence[Credential]:
         revision = self._view.revision((Part.USERS, Part.API_TOKENS))
         if self._admins[0] != revision:
             self._admins = (revision, *self._view.admins(ADMINS_MAX))
         _, keys, tokens = self._admins
-        return [one for one in (*map(_of_key, keys), *map(self._of_token, tokens)) if one]
+        return [admin for admin in (*map(_convert_key, keys), *map(self._convert_token, tokens)) if admin]
 
     def owner(self, bucket: str) -> str:
         row = self._view.bucket(bucket)
@@ -88,21 +88,21 @@ class IntrusionStore:
 
     async def write(self, lockouts: Mapping[str, Lockout | None], learnt: Mapping[str, KnownNetworks]) -> None:
         """Makes all these changes in one command, or none."""
-        bodies = await self._forgotten() if learnt else {}
+        bodies = await self._sweep_idle_accounts() if learnt else {}
         bodies |= {f"{FAMILIAR}{who}/": to_json(familiar) for who, familiar in learnt.items()}
-        bodies |= {LOCKOUTS + name: to_json(one) if one else b"" for name, one in lockouts.items()}
+        bodies |= {LOCKOUTS + name: to_json(lockout) if lockout else b"" for name, lockout in lockouts.items()}
         if bodies:
             records = tuple(SetRecord(path=path, body=body) for path, body in bodies.items())
             _ = await self._meta.control(SetRecords(records=records), deadline=self._deadline())
 
-    async def _forgotten(self) -> dict[str, bytes]:
-        """Returns removals for those of the next few accounts that have not been used for long."""
+    async def _sweep_idle_accounts(self) -> dict[str, bytes]:
+        """Checks the next few accounts, and returns deletions for those without a recently used network."""
         query = ListRecords(prefix=FAMILIAR, after=self._swept, limit=SWEPT_AT_ONCE)
         page = await self._meta.read(query, deadline=self._deadline())
         self._swept = page.records[-1].path if page.more else ""
         return {row.path: b"" for row in page.records if not _decode_networks(row.body).recent(self._clock.unix_ms())}
 
-    def _of_token(self, row: ApiTokenRow | None) -> Credential | None:
+    def _convert_token(self, row: ApiTokenRow | None) -> Credential | None:
         if row is None or row.standing is not Standing.ENABLED or row.expires_unix_ms <= self._clock.unix_ms():
             return None
         made_ms, user = stamp_ms(row.created), self._view.user(row.user) if row.user else None
@@ -116,8 +116,8 @@ class IntrusionStore:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def _of_key(found: AccessKeyAnswer) -> Credential | None:
-    key, user = found.key, found.user
+def _convert_key(answer: AccessKeyAnswer) -> Credential | None:
+    key, user = answer.key, answer.user
     if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
         return None
     return Credential(
@@ -129,7 +129,7 @@ def _of_key(found: AccessKeyAnswer) -> Credential | None:
 
 # A change of any record has all of them read anew. Parsing only those that differ keeps that short.
 @lru_cache(maxsize=2 * (GUESSERS_MAX + MISUSERS_MAX))
-def _lockout(body: bytes) -> Lockout:
+def _decode_lockout(body: bytes) -> Lockout:
     return from_json(Lockout, body)
 
 

@@ -71,17 +71,17 @@ class IntrusionWorker:
         self._filter = LockoutFilter(self.store, self.policy, clock)
         self.intrusion = IntrusionMiddleware(self._filter, self.store, secrets.token_bytes(SECRET_BYTES))
         self.intrusion.on_canary = self._rehearse
-        self._judge: Analyzer | None = None
+        self._analyzer: Analyzer | None = None
         self._inbox: list[Report] = []
         self._unsent: Report | None = None
         self._sent_at = -math.inf
         self._rehearsals: dict[str, LockoutTrial] = {}
 
     def follow(self) -> None:
-        """Brings the doors up to date with this node's copy of control. Without a copy, they stay as they are."""
+        """Reloads the policy and lockouts from this node's copy of the control group, if it has one."""
         with suppress(Unavailable):
             now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
-            rehearsed = [one for stage in self._rehearsals.values() for one in stage.lockouts.in_force(now_ms)]
+            rehearsed = [lockout for trial in self._rehearsals.values() for lockout in trial.lockouts.in_force(now_ms)]
             self._filter.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             # Below that version some node has no monitor, and a lockout would not hold there.
             self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
@@ -106,19 +106,19 @@ class IntrusionWorker:
         return Progress.IDLE
 
     def receive(self, report: Report) -> None:
-        """Takes a node's report for the next round. Raises Unavailable or Busy, and has not taken it then."""
+        """Queues a node's report for the next round. Raises Unavailable or Busy without queuing it."""
         self._require_lead()
-        if sum(len(one.uses) + len(one.failures) for one in self._inbox) >= INBOX_ROWS_MAX:
+        if sum(len(queued.uses) + len(queued.failures) for queued in self._inbox) >= INBOX_ROWS_MAX:
             raise Busy("security.inbox_full", "attack detection has not processed the earlier reports yet")
         self._inbox.append(report)
         changes.notify()
 
     async def failing(self, *, ask: bool) -> list[tuple[str, int]]:
-        """Returns the addresses with the most failed sign-ins. Only with `ask` does it turn to the leader for them."""
+        """Returns the addresses with the most failed sign-ins. A follower queries the leader only if `ask` is set."""
         if ask and not self._meta.leads(CONTROL_GROUP) and (leader := self.leader()):
             return await self._leaders.failing(leader)
         self._require_lead()
-        return self._judge.failing(self._clock.unix_ms(), FAILING_SHOWN) if self._judge else []
+        return self._analyzer.failing(self._clock.unix_ms(), FAILING_SHOWN) if self._analyzer else []
 
     @contextmanager
     def lockout_trial(self, canary: str) -> Iterator[None]:
@@ -131,8 +131,8 @@ class IntrusionWorker:
             self.follow()
 
     def _rehearse(self, request: Request) -> None:
-        if request.code in GUESSES and (stage := self._rehearsals.get(request.credential)) is not None:
-            stage.fail(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
+        if request.code in GUESSES and (trial := self._rehearsals.get(request.credential)) is not None:
+            trial.fail(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
             self.follow()
 
     def _is_due(self) -> bool:
@@ -140,13 +140,16 @@ class IntrusionWorker:
         return self._clock.monotonic() - self._sent_at >= pause
 
     async def _send(self, report: Report) -> None:
-        """Keeps the report only where it has surely not arrived: counted twice, three failures would lock a key."""
+        """Sends a report, and keeps it for a retry only if it certainly did not arrive.
+
+        Counted twice, three failures would lock a key.
+        """
         self._unsent = None
         try:
             if self._meta.leads(CONTROL_GROUP) or not (leader := self.leader()):
                 self.receive(report)
             else:
-                self._judge = None
+                self._analyzer = None
                 await self._leaders.tell(leader, report)
         except (Unavailable, Busy):
             self._unsent = report
@@ -155,7 +158,7 @@ class IntrusionWorker:
 
     async def _decide(self) -> None:
         reports, self._inbox = self._inbox, []
-        judge = self._judge = self._judge or Analyzer()
+        analyzer = self._analyzer = self._analyzer or Analyzer()
         round_ = Round(
             now_ms=self._clock.unix_ms(),
             policy=self.policy,
@@ -163,17 +166,17 @@ class IntrusionWorker:
             lockouts=Lockouts(self.store.lockouts()),
             allowances=self.store.allowances(),
         )
-        await in_turns(judge.judge(round_, reports))
-        found = round_.findings
+        await in_turns(analyzer.judge(round_, reports))
+        detections = round_.findings
         try:
             await self.store.write(round_.lockouts.changes, round_.learnt)
         except DwError:
-            found = [_unconfirmed(finding) for finding in found]
+            detections = [_downgrade_to_alert(finding) for finding in detections]
             raise
         finally:
-            for finding in found:
+            for finding in detections:
                 self.findings.count(finding)
-                if judge.is_news(finding, self._clock.monotonic()):
+                if analyzer.is_news(finding, self._clock.monotonic()):
                     self.findings.record(finding, round_.now_ms)
 
     def _require_lead(self) -> None:
@@ -181,7 +184,7 @@ class IntrusionWorker:
             raise Unavailable("security.no_judge", "this node is not the control group leader, which keeps the counts")
 
 
-def _unconfirmed(finding: Detection) -> Detection:
+def _downgrade_to_alert(finding: Detection) -> Detection:
     if finding.lockout is None:
         return finding
     return replace(

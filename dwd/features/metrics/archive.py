@@ -1,6 +1,6 @@
-"""The history on disk: one SQLite file of bounded size. One thread at a time uses it.
+"""Stores the metrics history in one SQLite file of bounded size, which one thread at a time may use.
 
-Samples are appended to `journal`. When a stretch closes, its chunks go to `chunks` and its samples are deleted.
+Samples are appended to `journal`. When a stretch (a fixed time range) ends, its chunks go to `chunks` and its samples are deleted.
 Samples that a process left behind become chunks at the next start.
 
 Invariants:
@@ -8,7 +8,7 @@ Invariants:
 * every gain is in the chunks of exactly one resolution that are not `folded`, until the coarsest resolution lets it go;
 * age is counted in stretches that were recorded, so no step of the clock deletes anything.
 
-Hazard: the history is no authority. A damaged chunk is a gap, and a damaged file is begun anew.
+Hazard: the history is not authoritative. A damaged chunk is a gap, and a damaged file is begun anew.
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ BYTES_MAX = 64 * MIB
 PAGE_BYTES = 1_024
 """Most chunks are small, and larger pages would be half empty."""
 FILE_SHARE, FULL_SHARE, LOG_SHARE = 0.9, 0.82, 0.015
-"""Of `bytes_max`: what the file may reach, from where on old chunks are let go, and when the log is checkpointed."""
+"""Shares of `bytes_max`: the file's size limit, the eviction threshold, and the WAL checkpoint threshold."""
 FOLD_SHARE = 0.001
-"""Of `bytes_max`: the new chunks that end a transaction, which keeps the log small."""
+"""Downsampling commits once its new chunks reach this share of `bytes_max`, which keeps the WAL small."""
 FOLDS_A_ROUND = 25
 EVICTIONS_A_ROUND = 25
 APPLICATION_ID = 0x64776448
@@ -70,9 +70,9 @@ _log = structlog.get_logger("dwd.observability")
 
 
 class Archive:
-    """The file is opened at its first use. Every method raises StorageFailed, and may be called again after that.
+    """The history file, which is opened on first use. Any method may raise StorageFailed, and can be retried.
 
-    `on_evicted` is told how many chunks went before their time, for want of room.
+    `on_evicted` receives the number of chunks that were deleted early for lack of space.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class Archive:
         """The stretches of this process that end by then are in the file."""
         self.used_bytes = 0
         self.is_folding = False
-        """More coarse chunks are due than the last sample had time to make."""
+        """True while downsampling has a backlog."""
         self._on_evicted = on_evicted
         self._path = path
         self._vfs = vfs
@@ -92,7 +92,7 @@ class Archive:
 
     def timeline(self) -> tuple[float, float]:
         """Returns the time of the last sample, and how far that was ahead of the clock."""
-        with self._using() as db:
+        with self._connect() as db:
             last, ahead = db.execute("SELECT last, ahead FROM timeline").fetchone() or (0.0, 0.0)
         return last, ahead
 
@@ -100,7 +100,7 @@ class Archive:
         """Makes chunks of the samples that an earlier process left in the journal."""
         if self._recovered:
             return
-        with self._using() as db:
+        with self._connect() as db:
             stretches: list[Stretch] = []
             for at, packed in db.execute("SELECT at, samples FROM journal ORDER BY at, rowid"):
                 if not stretches or at >= stretches[-1].end:
@@ -108,25 +108,25 @@ class Archive:
                 with suppress(Corrupt):
                     finish(stretches[-1].put(at, unpack_samples(packed)))
             for stretch in stretches:
-                self._keep(db, stretch)
+                self._save_stretch(db, stretch)
         self._recovered = True
 
     def keep(self, stretches: Iterable[Stretch]) -> None:
-        """Keeps those of the closed stretches that are not kept yet, in place of their samples."""
+        """Saves the chunks of the closed stretches that are not yet saved, and deletes their journal samples."""
         self.recover()
-        with self._using() as db:
+        with self._connect() as db:
             for stretch in stretches:
                 if stretch.end > self.saved_until:
-                    self._keep(db, stretch)
+                    self._save_stretch(db, stretch)
                     self.saved_until = stretch.end
 
     def append(self, at: int, samples: Mapping[str, Sample], ahead: float) -> None:
-        """Keeps a sample. Then it does a bounded piece of folding and expiring."""
+        """Stores a sample, then does a bounded amount of downsampling and expiry."""
         self.extend([(at, samples)], at, ahead)
 
     def extend(self, slots: Iterable[tuple[int, Mapping[str, Sample]]], at: int, ahead: float) -> None:
         """Does as `append` for several samples, in one transaction. The newest is that of `at`."""
-        with self._using() as db:
+        with self._connect() as db:
             rows = [(start, pack_samples(samples)) for start, samples in slots]
             self._make_room(db, sum(len(packed) for _, packed in rows))
             with _transaction(db):
@@ -137,7 +137,7 @@ class Archive:
 
     def drop_after(self, at: int) -> None:
         """Forgets what was recorded under a clock that was ahead."""
-        with self._using() as db, _transaction(db):
+        with self._connect() as db, _transaction(db):
             db.execute("DELETE FROM journal WHERE at > ?; DELETE FROM chunks WHERE start > ?", (at, at))
             for finer, coarser in pairwise(RESOLUTIONS):  # these stretches seemed to have passed, and have not
                 start = at - at % coarser.stretch
@@ -150,23 +150,23 @@ class Archive:
 
         Coarser ones stand in where `resolution` does not reach back, and finer ones where it is not made yet.
         """
-        with self._using() as db:
+        with self._connect() as db:
             chosen: list[tuple[int, int, float]] = []
             oldest = math.inf
-            for one in RESOLUTIONS:
+            for level in RESOLUTIONS:
                 rows = db.execute(
                     "SELECT start, rowid FROM chunks WHERE step = ? AND metric = ? AND start > ? AND start < ?"
                     " AND (? OR NOT folded)",
-                    (one.step, metric, since - one.stretch, min(until, oldest), one.step >= resolution.step),
+                    (level.step, metric, since - level.stretch, min(until, oldest), level.step >= resolution.step),
                 )
                 chosen += [(start, row, oldest) for start, row in rows]
-                if one.step >= resolution.step:
+                if level.step >= resolution.step:
                     first = db.execute(
-                        "SELECT min(start) FROM chunks WHERE step = ? AND metric = ?", (one.step, metric)
+                        "SELECT min(start) FROM chunks WHERE step = ? AND metric = ?", (level.step, metric)
                     )
                     oldest = min(oldest, first.get or math.inf)
             for _, row, counts_until in sorted(chosen):
-                for chunk in _unpacked(db, [row]):
+                for chunk in _read_chunks(db, [row]):
                     yield chunk, counts_until
 
     def close(self) -> None:
@@ -175,15 +175,15 @@ class Archive:
             with suppress(apsw.Error):
                 connection.close()
 
-    def _keep(self, db: apsw.Connection, stretch: Stretch) -> None:
-        rows = [_row(metric, chunk) for metric, chunk in stretch.chunks.items()]
+    def _save_stretch(self, db: apsw.Connection, stretch: Stretch) -> None:
+        rows = [_pack_row(metric, chunk) for metric, chunk in stretch.chunks.items()]
         self._make_room(db, sum(row[3] for row in rows))
         with _transaction(db):
             db.execute("DELETE FROM journal WHERE at < ?", (stretch.end,))
             db.executemany(_INSERT, rows)
 
     def _fold(self, db: apsw.Connection, now: int) -> bool:
-        """Makes some of the coarser chunks whose stretch has passed. Tells whether it is time to expire chunks."""
+        """Downsamples some chunks whose stretch has ended. Returns whether it is time to expire chunks."""
         left = FOLDS_A_ROUND
         for finer, coarser in pairwise(RESOLUTIONS):
             due: list[Any] = db.execute(
@@ -199,22 +199,22 @@ class Archive:
     def _fold_chunks(
         self, db: apsw.Connection, due: list[tuple[int, str]], finer: Resolution, coarser: Resolution
     ) -> None:
-        """Small chunks share pages, so several metrics are folded in one transaction."""
-        sources, made = [], []
+        """Downsamples several metrics in each transaction, because small chunks share pages."""
+        sources, new_rows = [], []
         for number, (start, metric) in enumerate(due, 1):
             sources.append((finer.step, metric, start, start + coarser.stretch))
             rows = [row for (row,) in db.execute(f"SELECT rowid FROM chunks {_UNFOLDED}", sources[-1])]
-            made.append(_row(metric, downsample(_unpacked(db, rows), coarser, start)))
-            size = sum(row[3] for row in made)
+            new_rows.append(_pack_row(metric, downsample(_read_chunks(db, rows), coarser, start)))
+            size = sum(row[3] for row in new_rows)
             if number == len(due) or size >= self._bytes_max * FOLD_SHARE:
                 self._make_room(db, size)
                 with _transaction(db):
                     db.executemany(f"UPDATE chunks SET folded = 1 {_UNFOLDED}", sources)
-                    db.executemany(_INSERT, made)
-                sources, made = [], []
+                    db.executemany(_INSERT, new_rows)
+                sources, new_rows = [], []
 
     def _make_room(self, db: apsw.Connection, needed_bytes: int) -> None:
-        """Lets the oldest chunks go of the largest metric, in the resolution that is furthest over its share."""
+        """Evicts the oldest chunks of the largest metric, in the resolution that most exceeds its share."""
         for _ in range(EVICTIONS_A_ROUND):
             self.used_bytes = (db.pragma("page_count") - db.pragma("freelist_count")) * PAGE_BYTES
             if self.used_bytes + needed_bytes <= self._bytes_max * FULL_SHARE:
@@ -231,7 +231,7 @@ class Archive:
             self._on_evicted(db.changes())
 
     @contextmanager
-    def _using(self) -> Iterator[apsw.Connection]:
+    def _connect(self) -> Iterator[apsw.Connection]:
         try:
             if self._connection is None:
                 reload_wal(OsFiles(), self._path)
@@ -244,11 +244,11 @@ class Archive:
             yield self._connection
         except (apsw.CorruptError, apsw.NotADBError, UnicodeError) as error:
             self._recreate(error)
-            raise _failed(self._path, error) from error
+            raise _build_storage_error(self._path, error) from error
         except apsw.Error as error:
             if isinstance(error, apsw.IOError):
                 self.close()  # the next use reads the WAL from the disk
-            raise _failed(self._path, error) from error
+            raise _build_storage_error(self._path, error) from error
 
     def _prepare(self, db: apsw.Connection) -> None:
         pages = self._bytes_max / PAGE_BYTES
@@ -268,7 +268,9 @@ class Archive:
                 db.pragma("application_id", APPLICATION_ID)
                 db.pragma("user_version", FORMATS[0])
         elif version not in FORMATS:
-            raise _failed(self._path, f"it has format {version}, but this release supports formats up to {FORMATS[-1]}")
+            raise _build_storage_error(
+                self._path, f"it has format {version}, but this release supports formats up to {FORMATS[-1]}"
+            )
 
     def _recreate(self, error: Exception) -> None:
         _log.warning("the metrics history is corrupt; starting a new one", path=str(self._path), error=str(error))
@@ -281,7 +283,7 @@ class Archive:
 
 @contextmanager
 def _transaction(db: apsw.Connection) -> Iterator[None]:
-    """SQLite rolls back by itself when the disk is full, and a second rollback would hide that error."""
+    """Runs a transaction. SQLite rolls back by itself on a full disk, and a second rollback would hide that error."""
     db.execute("BEGIN")
     try:
         yield
@@ -291,12 +293,12 @@ def _transaction(db: apsw.Connection) -> Iterator[None]:
             db.execute("ROLLBACK")
 
 
-def _row(metric: str, chunk: Chunk) -> tuple[int, str, int, int, bytes]:
+def _pack_row(metric: str, chunk: Chunk) -> tuple[int, str, int, int, bytes]:
     packed = pack_chunk(chunk)
     return chunk.step, metric, chunk.start, len(packed), packed
 
 
-def _unpacked(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
+def _read_chunks(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
     for row in rows:
         try:
             yield unpack_chunk(db.execute("SELECT chunk FROM chunks WHERE rowid = ?", (row,)).get or b"")
@@ -318,7 +320,7 @@ def _expire(db: apsw.Connection) -> None:
         )
 
 
-def _failed(path: Path, why: object) -> StorageFailed:
+def _build_storage_error(path: Path, why: object) -> StorageFailed:
     return StorageFailed(
         "metrics.disk",
         f"cannot use the metrics history in {path}: {why}",

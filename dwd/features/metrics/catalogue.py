@@ -30,22 +30,22 @@ def _parse(line: str) -> metrics.Instrument:
 
 
 FILE = Path(__file__).with_suffix(".jsonl")
-_SHIPPED = {one.name: one for one in map(_parse, read_data(FILE).decode().splitlines())}
+_SHIPPED = {metric.name: metric for metric in map(_parse, read_data(FILE).decode().splitlines())}
 
 
 def instruments() -> dict[str, metrics.Instrument]:
     """Returns all metrics, sorted by name. Those that this process has not declared hold no values."""
-    return dict(sorted((_SHIPPED | {one.name: one for one in metrics.instruments()}).items()))
+    return dict(sorted((_SHIPPED | {metric.name: metric for metric in metrics.instruments()}).items()))
 
 
 def declared(name: str) -> metrics.Instrument:
     """Finds a metric by its name, with or without `dwd.` in front, or by its name in Prometheus. Raises NotFound."""
     for full_name in (name, PREFIX + name):
-        if found := metrics.named(full_name) or _SHIPPED.get(full_name):
-            return found
+        if match := metrics.named(full_name) or _SHIPPED.get(full_name):
+            return match
     by_name = instruments()
-    if found := next((one for one in by_name.values() if prometheus_name(one) == name), None):
-        return found
+    if match := next((metric for metric in by_name.values() if prometheus_name(metric) == name), None):
+        return match
     close = get_close_matches(PREFIX + name.removeprefix(PREFIX), by_name, n=1, cutoff=0.8)
     hint = f"did you mean {close[0]}? " if close else ""
     raise NotFound("metrics.unknown", f"unknown metric {name}", hint=f"{hint}see `dwctl metrics list`")

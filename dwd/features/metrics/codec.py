@@ -29,7 +29,7 @@ _WIDTH = 8
 
 def pack_chunk(chunk: Chunk) -> bytes:
     series = [(labels, list(parts)) for labels, parts in chunk.series.items()]
-    head = _json([chunk.start, chunk.step, chunk.slots, series])
+    head = _dump_json([chunk.start, chunk.step, chunk.slots, series])
     numbers = gaps(0)
     for parts in chunk.series.values():
         for column in parts.values():
@@ -39,7 +39,7 @@ def pack_chunk(chunk: Chunk) -> bytes:
 
 
 def unpack_chunk(packed: bytes) -> Chunk:
-    """Raises Corrupt."""
+    """Decodes a chunk. Raises Corrupt."""
     content = _decompress(packed)
     (length,) = _LENGTH.unpack_from(content)
     start, step, slots, series = json.loads(content[_LENGTH.size : _LENGTH.size + length])
@@ -48,21 +48,21 @@ def unpack_chunk(packed: bytes) -> Chunk:
     for rank in range(_WIDTH):
         raw[rank::_WIDTH] = shuffled[rank * count : (rank + 1) * count]
     numbers = column_of(raw)
-    columns = (numbers[at : at + slots] for at in range(0, count, slots))
-    found = {_labels(labels): {part: next(columns) for part in parts} for labels, parts in series}
-    return Chunk(start=start, step=step, slots=slots, series=found)
+    columns = (numbers[offset : offset + slots] for offset in range(0, count, slots))
+    decoded = {_parse_labels(labels): {part: next(columns) for part in parts} for labels, parts in series}
+    return Chunk(start=start, step=step, slots=slots, series=decoded)
 
 
 def pack_samples(samples: Mapping[str, Sample]) -> bytes:
     """Encodes one metric at a time: the encoder holds the interpreter's lock, and so the event loop, until it ends."""
-    members = (_json(metric) + b":" + _json(list(sample.items())) for metric, sample in samples.items())
+    members = (_dump_json(metric) + b":" + _dump_json(list(sample.items())) for metric, sample in samples.items())
     return _compress(b"{" + b",".join(members) + b"}")
 
 
 def unpack_samples(packed: bytes) -> dict[str, Sample]:
-    """Raises Corrupt."""
-    found = json.loads(_decompress(packed))
-    return {metric: {_labels(labels): parts for labels, parts in series} for metric, series in found.items()}
+    """Decodes the samples of one slot. Raises Corrupt."""
+    document = json.loads(_decompress(packed))
+    return {metric: {_parse_labels(labels): parts for labels, parts in series} for metric, series in document.items()}
 
 
 def column_bytes(column: Column) -> bytes:
@@ -80,11 +80,11 @@ def column_of(raw: bytes | bytearray) -> Column:
     return column
 
 
-def _labels(pairs: Iterable[list[str]]) -> Labels:
+def _parse_labels(pairs: Iterable[list[str]]) -> Labels:
     return tuple((name, value) for name, value in pairs)
 
 
-def _json(value: object) -> bytes:
+def _dump_json(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":")).encode()
 
 

@@ -1,4 +1,4 @@
-"""How series are held: as columns of numbers on a grid of time, one number for each slot.
+"""Represents series as columns of numbers, with one number for each time slot.
 
 | metric | parts of a series | a slot holds |
 | --- | --- | --- |
@@ -69,7 +69,7 @@ class Chunk:
                     column[slot] += value
 
     def repeat(self, sample: Sample, times: int) -> None:
-        """Fills so many more slots with the sample that was put last."""
+        """Fills `times` more slots with the last sample."""
         self.slots += times
         for labels, values in sample.items():
             for part, value in values.items():

@@ -36,7 +36,7 @@ from dwd.runtime.observability.query import NODE, Combine, Labels, Query, Read, 
 VALUES_MAX = 250_000
 """The most numbers that one node's partial answers may hold: 2 MB."""
 VALUES_A_PIECE = 2_000
-"""So many numbers are worked on before others get a turn."""
+"""The number of values processed before yielding to the event loop."""
 
 Partial = dict[Labels, Parts]
 """For each group, columns with one number for each point of the span."""
@@ -70,17 +70,17 @@ class Evaluation:
 
     def take(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
         """Reads the chunk up to a time. Raises InvalidArgument when the answer grows too large."""
-        ranges = list(self._ranges(chunk, min(until, chunk.end)))
+        ranges = list(self._find_ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
-        ends = list(self._ends(chunk, min(until, chunk.end), ranges)) if self._sums_nodes() else None
+        ends = list(self._find_ends(chunk, min(until, chunk.end), ranges)) if self._sums_nodes() else None
         for labels, parts in list(chunk.series.items()):
             if labels in self._read or self._matches(labels):
                 if ends is None:
                     self._take_series(labels, parts, ranges, chunk.step)
                 elif MEAN in parts:
                     self._take_ends(labels, parts, ends)
-            if self._is_tired(len(ranges) * len(parts)):
+            if self._should_yield(len(ranges) * len(parts)):
                 yield
 
     def partial(self) -> Work[Partial]:
@@ -89,12 +89,12 @@ class Evaluation:
         for labels, parts in self._read.items():
             named = {**dict(labels), NODE: self.node}
             group = tuple((name, named[name]) for name in names if named.get(name))
-            _merge_parts(groups.setdefault(group, {}), self._contribution(parts), self.query)
-            if self._is_tired(len(self.windows) * len(parts)):
+            _merge_parts(groups.setdefault(group, {}), self._compute_contribution(parts), self.query)
+            if self._should_yield(len(self.windows) * len(parts)):
                 yield
         return groups
 
-    def _is_tired(self, values: int) -> bool:
+    def _should_yield(self, values: int) -> bool:
         self._effort += values + 4
         if self._effort < VALUES_A_PIECE:
             return False
@@ -105,7 +105,7 @@ class Evaluation:
         named = {**dict(labels), NODE: self.node}
         return all(matcher.holds(named.get(matcher.label, "")) for matcher in self.query.where)
 
-    def _ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
+    def _find_ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
         for point, (begin, end) in enumerate(self.windows):
             if end > chunk.start and begin < until:
                 first, last = max(0, begin - chunk.start) / chunk.step, (min(end, until) - chunk.start) / chunk.step
@@ -113,10 +113,14 @@ class Evaluation:
                 yield point, low, high, first - low, high - last
 
     def _sums_nodes(self) -> bool:
-        """Such a sum takes all series at one moment. Their last values would count twice what moved between nodes."""
+        """Returns whether the query sums gauge values across nodes.
+
+        Such a sum reads all series at one moment. Their last values would double count anything that moved between
+        nodes.
+        """
         return self.query.read is Read.VALUE and self.query.combine is Combine.SUM and NODE not in self.query.by
 
-    def _ends(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
+    def _find_ends(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
         """Yields the points whose windows end in this chunk, each with its last slot."""
         for point, *_ in ranges:
             begin, end = self.windows[point]
@@ -125,7 +129,7 @@ class Evaluation:
                 yield point, math.ceil((moment - chunk.start) / chunk.step) - 1
 
     def _take_ends(self, labels: Labels, parts: Parts, ends: list[tuple[int, int]]) -> None:
-        into = self._column(labels, MEAN)
+        into = self._ensure_column(labels, MEAN)
         for point, slot in ends:
             if not math.isnan(value := last_value(parts, slot)):
                 into[point] = value
@@ -135,19 +139,25 @@ class Evaluation:
         if MEAN not in parts:
             for part, column in parts.items():
                 if _is_wanted(read, part, parts):
-                    _add_gains(self._column(labels, part), column, ranges)
+                    _add_gains(self._ensure_column(labels, part), column, ranges)
         elif read is Read.VALUE:
-            _fold(self._column(labels, MEAN), parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later)
+            _fold(
+                self._ensure_column(labels, MEAN), parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later
+            )
         elif read is Read.MIN:
-            _fold(self._column(labels, MEAN), parts.get(MIN, parts[MEAN]), ranges, min, min)
+            _fold(self._ensure_column(labels, MEAN), parts.get(MIN, parts[MEAN]), ranges, min, min)
         elif read is Read.MAX:
-            _fold(self._column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
+            _fold(self._ensure_column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
         elif read is Read.MEAN:
             # Slots weigh by their length, for a window may span resolutions.
-            _fold(self._column(labels, MEAN), parts[MEAN], ranges, lambda values: step * sum(values), operator.add)
-            _fold(self._column(labels, COUNT), parts[MEAN], ranges, lambda values: step * len(values), operator.add)
+            _fold(
+                self._ensure_column(labels, MEAN), parts[MEAN], ranges, lambda values: step * sum(values), operator.add
+            )
+            _fold(
+                self._ensure_column(labels, COUNT), parts[MEAN], ranges, lambda values: step * len(values), operator.add
+            )
 
-    def _column(self, labels: Labels, part: str) -> Column:
+    def _ensure_column(self, labels: Labels, part: str) -> Column:
         parts = self._read.setdefault(labels, {})
         if part not in parts:
             self.held.values += len(self.windows)
@@ -156,15 +166,15 @@ class Evaluation:
             parts[part] = gaps(len(self.windows))
         return parts[part]
 
-    def _contribution(self, parts: Parts) -> Parts:
+    def _compute_contribution(self, parts: Parts) -> Parts:
         """Returns what one series adds to its group."""
         read = self.query.read
         if read is Read.QUANTILE or SUM in parts:
             return parts
         if read is Read.RATE:
-            values = array("d", map(_ratio, parts[COUNT], (end - begin for begin, end in self.windows)))
+            values = array("d", map(_divide, parts[COUNT], (end - begin for begin, end in self.windows)))
         elif read is Read.MEAN:
-            values = array("d", map(_ratio, parts[MEAN], parts[COUNT]))
+            values = array("d", map(_divide, parts[MEAN], parts[COUNT]))
         else:
             values = parts[COUNT if read is Read.INCREASE else MEAN]
         if self.query.combine is Combine.MEAN:
@@ -174,7 +184,7 @@ class Evaluation:
 
 def merge(query: Query, partials: Iterable[Partial]) -> Work[tuple[Series, ...]]:
     """Makes the answer from the partial answers of the nodes."""
-    groups, found, effort = Partial(), [], 0
+    groups, merged, effort = Partial(), [], 0
     for partial in partials:
         for group, parts in partial.items():
             _merge_parts(groups.setdefault(group, {}), parts, query)
@@ -182,13 +192,13 @@ def merge(query: Query, partials: Iterable[Partial]) -> Work[tuple[Series, ...]]
                 effort = 0
                 yield
     for group in sorted(groups):
-        series = _series(query, group, groups[group])
+        series = _build_series(query, group, groups[group])
         if any(value is not None for value in series.values):
-            found.append(series)
+            merged.append(series)
         if (effort := effort + len(series.values) * len(groups[group]) + 4) >= VALUES_A_PIECE:
             effort = 0
             yield
-    return tuple(found)
+    return tuple(merged)
 
 
 def size(partial: Partial) -> int:
@@ -243,18 +253,18 @@ def _merge_parts(into: Parts, more: Parts, query: Query) -> None:
         into[part] = array("d", [b if math.isnan(a) else a if math.isnan(b) else fold(a, b) for a, b in pairs])
 
 
-def _series(query: Query, group: Labels, parts: Parts) -> Series:
+def _build_series(query: Query, group: Labels, parts: Parts) -> Series:
     values: Iterable[float]
     if query.read is Read.QUANTILE:
         names = sorted(parts, key=lambda part: bucket_bounds(part)[::-1])
         bounds, columns = [bucket_bounds(name) for name in names], [parts[name] for name in names]
-        values = (_quantile(query.quantile, bounds, counts) for counts in zip(*columns, strict=True))
+        values = (_estimate_quantile(query.quantile, bounds, counts) for counts in zip(*columns, strict=True))
     else:
-        values = parts[MEAN] if MEAN in parts else map(_ratio, parts[SUM], parts[COUNT])
+        values = parts[MEAN] if MEAN in parts else map(_divide, parts[SUM], parts[COUNT])
     return Series(labels=dict(group), values=tuple(value if math.isfinite(value) else None for value in values))
 
 
-def _quantile(quantile: float, bounds: Sequence[tuple[float, float]], counts: Sequence[float]) -> float:
+def _estimate_quantile(quantile: float, bounds: Sequence[tuple[float, float]], counts: Sequence[float]) -> float:
     rank, below = quantile * sum(known(counts)), 0.0
     for (low, high), count in zip(bounds, counts, strict=True):
         if count > 0:
@@ -264,5 +274,5 @@ def _quantile(quantile: float, bounds: Sequence[tuple[float, float]], counts: Se
     return GAP
 
 
-def _ratio(above: float, below: float) -> float:
-    return above / below if below else GAP
+def _divide(numerator: float, denominator: float) -> float:
+    return numerator / denominator if denominator else GAP

@@ -1,4 +1,4 @@
-"""Answers where gauges stand now. Alert rules keep asking the same, so an answer is reused until its gauge moves."""
+"""Reads current gauge values. Alert rules repeat their queries, so results are cached until the gauge changes."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class LiveAnswers:
     def answer(
         self, node: str, queries: Sequence[Query], instruments: Iterable[metrics.Instrument]
     ) -> Work[list[Partial]]:
-        """Raises InvalidArgument if the answers grow too large."""
+        """Evaluates the queries on the current gauge values. Raises InvalidArgument if the results are too large."""
         gauges = {gauge.name: gauge for gauge in instruments if isinstance(gauge, metrics.Gauge)}
         samples: dict[str, Sample] = {}
         answers, held, effort, values = [], Held(), 0, 0
@@ -43,9 +43,9 @@ class LiveAnswers:
         return answers
 
     def _reduce(self, node: str, query: Query, sample: Sample, held: Held) -> Work[Partial]:
-        known = self._answers.get((node, query))
-        if known is not None and known[0] == sample:
-            return known[1]
+        cached = self._answers.get((node, query))
+        if cached is not None and cached[0] == sample:
+            return cached[1]
         chunk, evaluation = Chunk(start=0, step=1), Evaluation(query=query, node=node, windows=[(0, 1)], held=held)
         chunk.put(0, sample)
         yield from evaluation.take(chunk)

@@ -30,7 +30,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Query, Read, Span
 
 STEP_SECONDS_MIN = 2.0
-"""A smaller difference between the two clocks is no step."""
+"""The smallest change of the wall clock against the monotonic clock that counts as a clock step."""
 UNDONE_SECONDS_MAX = 5.0
 """A step back undoes a step forward when they differ by no more than this."""
 STEP = FINEST.step
@@ -42,11 +42,11 @@ SERIES_A_TURN = 64
 WINDOWS_MAX = 50_000
 """Bounds the queries of one call times their points."""
 RANGES_AT_ONCE = 4
-"""So many calls with several points are evaluated at once, which bounds their memory together. Alerts ask for one."""
+"""The most range queries evaluated at once, which bounds their memory. Alerts query only a single point."""
 SKEW_SECONDS_MIN = 5.0
-"""A smaller difference to the asker's clock may be the time that its call took."""
+"""A smaller offset from the caller's clock is ignored, because it may be the call's latency."""
 SLOTS_A_WINDOW = 60
-"""A single window is read from a resolution that has at least so many slots in it."""
+"""A single window is read from a resolution that has at least this many slots in it."""
 
 T = TypeVar("T")
 _log = structlog.get_logger("dwd.observability")
@@ -84,7 +84,7 @@ async def range_slot(slots: asyncio.Semaphore, span: Span, seconds: float) -> As
 
 
 class LocalHistory:
-    """Call `begin` once, then `sample` whenever `seconds_to_sample` have passed, and `end` at last."""
+    """Records this node's metrics. Call `begin` once, `sample` after each `seconds_to_sample`, and finally `end`."""
 
     def __init__(
         self,
@@ -114,7 +114,7 @@ class LocalHistory:
 
     @property
     def trouble(self) -> str:
-        """Says why the disk does not take the history. It is empty when all is well."""
+        """The reason why the history cannot be written to disk, or "" if it can."""
         return "the disk is not responding" if self._is_hung() else self._failure
 
     def seconds_to_sample(self) -> float:
@@ -158,17 +158,21 @@ class LocalHistory:
     async def _evaluate_sampled(
         self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
-        ends = self._ends(span, caller_unix_ms)
+        ends = self._compute_window_ends(span, caller_unix_ms)
 
-        def begun() -> list[Evaluation]:
-            made = partial(Evaluation, node=node, held=Held())
-            return [made(query=q, windows=_windows(q, span, ends), newest=self._recent.end) for q in queries]
+        def create_evaluations() -> list[Evaluation]:
+            create = partial(Evaluation, node=node, held=Held())
+            return [create(query=q, windows=_build_windows(q, span, ends), newest=self._recent.end) for q in queries]
 
-        evaluations = begun()
-        old = {number: one for number, one in enumerate(evaluations) if one.windows[0][0] <= self._recent.start}
+        evaluations = create_evaluations()
+        old = {
+            number: evaluation
+            for number, evaluation in enumerate(evaluations)
+            if evaluation.windows[0][0] <= self._recent.start
+        }
         saved_until = await self._read(list(old.values()), span, deadline) if old else None
         if old and saved_until is None:
-            evaluations = begun()
+            evaluations = create_evaluations()
         since = [(saved_until or 0) if number in old else 0 for number in range(len(queries))]
         return await self._turns(self._finish(evaluations, since))
 
@@ -220,7 +224,7 @@ class LocalHistory:
             _log.info("the metrics history is being written to disk again")
         self._failure, self._writing_since = "" if error is None else str(error), None
 
-    def _ends(self, span: Span, caller_unix_ms: int) -> list[int]:
+    def _compute_window_ends(self, span: Span, caller_unix_ms: int) -> list[int]:
         """Returns when each window ends on this node's timeline."""
         now = self._timeline.now()
         skew = now - caller_unix_ms / 1000
@@ -231,7 +235,7 @@ class LocalHistory:
         return [end - back * span.step for back in reversed(range(span.points))]
 
     async def _read(self, evaluations: list[Evaluation], span: Span, deadline: float) -> int | None:
-        """Gives the evaluations what is on disk. Returns up to when that reaches, or None where the disk failed."""
+        """Feeds chunks from disk to the evaluations. Returns when the saved data ends, or None if the disk failed."""
         if self._is_hung():
             return None
         if self._reads >= READS_MAX:
@@ -242,22 +246,22 @@ class LocalHistory:
             )
         self._reads += 1
         read = self._thread(partial(self._read_on_thread, evaluations, span, deadline))
-        read.add_done_callback(self._was_read)
+        read.add_done_callback(self._on_read_done)
         return await asyncio.shield(read)
 
-    def _was_read(self, read: asyncio.Future[int | None]) -> None:
+    def _on_read_done(self, read: asyncio.Future[int | None]) -> None:
         self._reads -= 1
         read.exception()  # whoever asked may be gone
 
     def _read_on_thread(self, evaluations: list[Evaluation], span: Span, deadline: float) -> int | None:
         try:
-            for one in evaluations:
-                (since, first_end), until = one.windows[0], one.windows[-1][1]
+            for evaluation in evaluations:
+                (since, first_end), until = evaluation.windows[0], evaluation.windows[-1][1]
                 window = first_end - since
                 resolution = resolution_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
-                for chunk, counts_until in self._archive.chunks(one.query.metric, resolution, since, until):
+                for chunk, counts_until in self._archive.chunks(evaluation.query.metric, resolution, since, until):
                     self._require_time(deadline)
-                    for _ in one.take(chunk, counts_until):
+                    for _ in evaluation.take(chunk, counts_until):
                         self._require_time(deadline)
         except StorageFailed:
             return None
@@ -270,26 +274,26 @@ class LocalHistory:
             )
 
     def _finish(self, evaluations: list[Evaluation], since: list[int]) -> Work[list[Partial]]:
-        found, values, effort = [], 0, 0
-        for one, start in zip(evaluations, since, strict=True):
-            for chunk in self._recent.chunks(one.query.metric, start):
+        partials, values, effort = [], 0, 0
+        for evaluation, start in zip(evaluations, since, strict=True):
+            for chunk in self._recent.chunks(evaluation.query.metric, start):
                 effort += len(chunk.series)
-                yield from one.take(chunk)
-            found.append((yield from one.partial()))
-            if (values := values + size(found[-1])) > VALUES_MAX:
-                raise too_large(one.query)
-            if (effort := effort + 1) * len(one.windows) >= SERIES_A_TURN:
+                yield from evaluation.take(chunk)
+            partials.append((yield from evaluation.partial()))
+            if (values := values + size(partials[-1])) > VALUES_MAX:
+                raise too_large(evaluation.query)
+            if (effort := effort + 1) * len(evaluation.windows) >= SERIES_A_TURN:
                 effort = 0
                 yield
-        return found
+        return partials
 
 
 def _is_live(query: Query, span: Span) -> bool:
-    """Whether the query asks where a gauge stands now. It is then read at once, and no sample is waited for."""
+    """Returns whether the query asks for a gauge's current value, which is read directly instead of from samples."""
     return query.read is Read.VALUE and span.points == 1 and not span.end_unix_ms
 
 
-def _windows(query: Query, span: Span, ends: list[int]) -> list[tuple[float, float]]:
+def _build_windows(query: Query, span: Span, ends: list[int]) -> list[tuple[float, float]]:
     seconds = span.step if query.read is Read.VALUE else query.window_seconds or span.step
     return [(end - seconds, end) for end in ends]
 
@@ -338,6 +342,6 @@ class Timeline:
         return self._now
 
     def has_returned(self) -> bool:
-        """Tells, once, that a step forward was undone."""
+        """Returns whether a forward clock step has been undone since the last call."""
         returned, self._returned = self._returned, False
         return returned

@@ -30,24 +30,26 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
     """
     instrument = declared(query.metric)
     name, labels = prometheus_name(instrument), (*by, *query.by)
-    braces = _braces((*where, *query.where))
+    braces = _format_matchers((*where, *query.where))
     ranged = f"{braces}[{duration(query.window_seconds) if query.window_seconds else window or duration(NOW.step)}]"
     if query.read is Read.VALUE:
-        return _grouped(_COMBINE[query.combine], labels, name + braces)
+        return _format_aggregation(_COMBINE[query.combine], labels, name + braces)
     if isinstance(instrument, metrics.Histogram):
         if query.read is Read.QUANTILE:
-            buckets = _grouped("sum", (*labels, "le"), f"rate({name}_bucket{ranged})")
+            buckets = _format_aggregation("sum", (*labels, "le"), f"rate({name}_bucket{ranged})")
             return f"histogram_quantile({query.quantile:g}, {buckets})"
         if query.read is Read.MEAN:
-            total, count = (_grouped("sum", labels, f"rate({name}_{part}{ranged})") for part in ("sum", "count"))
+            total, count = (
+                _format_aggregation("sum", labels, f"rate({name}_{part}{ranged})") for part in ("sum", "count")
+            )
             return f"({total} / {count})"
         name += "_count"
-    return _grouped(_COMBINE[query.combine], labels, f"{_OVER_WINDOW[query.read]}({name}{ranged})")
+    return _format_aggregation(_COMBINE[query.combine], labels, f"{_OVER_WINDOW[query.read]}({name}{ranged})")
 
 
 def selector(query: Query) -> str:
     """Returns the selector of the query's counter or gauge. Raises NotFound as `promql` does."""
-    return prometheus_name(declared(query.metric)) + _braces(query.where)
+    return prometheus_name(declared(query.metric)) + _format_matchers(query.where)
 
 
 def duration(seconds: int) -> str:
@@ -58,10 +60,10 @@ def duration(seconds: int) -> str:
     return f"{seconds}s"
 
 
-def _braces(matchers: Sequence[Matcher]) -> str:
-    text = ", ".join(f"{one.label}{one.match}{json.dumps(one.value)}" for one in matchers)
+def _format_matchers(matchers: Sequence[Matcher]) -> str:
+    text = ", ".join(f"{matcher.label}{matcher.match}{json.dumps(matcher.value)}" for matcher in matchers)
     return f"{{{text}}}" if text else ""
 
 
-def _grouped(operator: str, labels: Sequence[str], inner: str) -> str:
+def _format_aggregation(operator: str, labels: Sequence[str], inner: str) -> str:
     return f"{operator} by ({', '.join(dict.fromkeys(labels))}) ({inner})" if labels else f"{operator}({inner})"

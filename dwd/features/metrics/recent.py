@@ -16,7 +16,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Labels
 
 CLOSED_STRETCHES = 3
-"""So many are kept beside the open one: half an hour."""
+"""The number of closed stretches kept in memory besides the open one, which is half an hour."""
 SERIES_MAX = 10_000
 SERIES_A_PIECE = 500
 
@@ -24,7 +24,7 @@ _NOTHING = {COUNT: 0.0}
 
 
 class Sampler:
-    """A counter's first value counts as gained, so nothing between a start and the first sample is lost."""
+    """Samples all metrics. A counter's first value counts as an increase, so nothing since startup is lost."""
 
     def __init__(self, instruments: Callable[[], Iterable[metrics.Instrument]]) -> None:
         self.left_out = 0
@@ -35,42 +35,42 @@ class Sampler:
 
     def take(self) -> Work[dict[str, Sample]]:
         """Returns a sample of each metric. Beyond SERIES_MAX series, the metrics that have the most lose some."""
-        found, effort = {}, 0
-        for one in self._instruments():
-            if sample := self._sample(one):
-                found[one.name] = sample
+        samples, effort = {}, 0
+        for instrument in self._instruments():
+            if sample := self._sample(instrument):
+                samples[instrument.name] = sample
             if (effort := effort + len(sample) + 1) >= SERIES_A_PIECE:
                 effort = 0
                 yield
         room, self.left_out = SERIES_MAX, 0
-        if sum(map(len, found.values())) <= room:
-            return found
-        for done, name in enumerate(sorted(found, key=lambda name: len(found[name]))):
-            share = room // (len(found) - done)
-            if len(found[name]) > share:
-                self.left_out += len(found[name]) - share
-                found[name] = dict(list(found[name].items())[:share])
-            room -= len(found[name])
-        return found
+        if sum(map(len, samples.values())) <= room:
+            return samples
+        for done, name in enumerate(sorted(samples, key=lambda name: len(samples[name]))):
+            share = room // (len(samples) - done)
+            if len(samples[name]) > share:
+                self.left_out += len(samples[name]) - share
+                samples[name] = dict(list(samples[name].items())[:share])
+            room -= len(samples[name])
+        return samples
 
-    def _sample(self, one: metrics.Instrument) -> Sample:
-        if isinstance(one, metrics.Counter):
-            return self._counter(one)
-        if isinstance(one, metrics.Histogram):
-            return self._histogram(one)
-        return gauge_sample(one) if isinstance(one, metrics.Gauge) else {}
+    def _sample(self, instrument: metrics.Instrument) -> Sample:
+        if isinstance(instrument, metrics.Counter):
+            return self._sample_counter(instrument)
+        if isinstance(instrument, metrics.Histogram):
+            return self._sample_histogram(instrument)
+        return gauge_sample(instrument) if isinstance(instrument, metrics.Gauge) else {}
 
-    def _counter(self, counter: metrics.Counter) -> Sample:
+    def _sample_counter(self, counter: metrics.Counter) -> Sample:
         before = self._sums.get(counter.name, {})
         sums = self._sums[counter.name] = counter.values()
         sample = _create_empty_sample(sums)
         for key, value in () if sums == before else sums.items():
             if gained := value - before.get(key, 0):
                 # A series that fell has ended and begun anew, as those of buckets do.
-                sample[_labels(key)] = {COUNT: gained if gained > 0 else value}
+                sample[_as_labels(key)] = {COUNT: gained if gained > 0 else value}
         return sample
 
-    def _histogram(self, histogram: metrics.Histogram) -> Sample:
+    def _sample_histogram(self, histogram: metrics.Histogram) -> Sample:
         before = self._shapes.get(histogram.name, {})
         shapes = self._shapes[histogram.name] = histogram.values_since(before)
         sample = _create_empty_sample(shapes)
@@ -81,21 +81,21 @@ class Sampler:
             if old is not None and min(gains := [a - b for a, b in zip(counts, old.counts, strict=True)]) >= 0:
                 counts, total = gains, total - old.total
             used = {part: count for part, count in zip(buckets, counts, strict=True) if count}
-            sample[_labels(key)] = {COUNT: sum(counts), SUM: total, **used}
+            sample[_as_labels(key)] = {COUNT: sum(counts), SUM: total, **used}
         return sample
 
 
 def gauge_sample(gauge: metrics.Gauge) -> Sample:
     """Reads the gauge now. Call it on the event loop."""
-    return {_labels(key): {MEAN: value} for value, key in gauge.readings() if math.isfinite(value)}
+    return {_as_labels(key): {MEAN: value} for value, key in gauge.readings() if math.isfinite(value)}
 
 
 def _create_empty_sample(keys: Iterable[metrics.Key]) -> Sample:
     return cast("Sample", dict.fromkeys(keys, _NOTHING))
 
 
-def _labels(key: metrics.Key) -> Labels:
-    """Instruments hand out their keys sorted, and with text for values."""
+def _as_labels(key: metrics.Key) -> Labels:
+    """Casts a key to labels. Instruments already return sorted keys with string values."""
     return cast("Labels", key)
 
 
@@ -122,7 +122,7 @@ class Stretch:
 
 
 class Recent:
-    """A stretch that is closed never changes again, so another thread may read it."""
+    """Holds the newest samples in memory. A closed stretch is immutable, so another thread may read it."""
 
     def __init__(self) -> None:
         self.end = 0
@@ -177,17 +177,19 @@ class Recent:
             self._last[metric] = sample, 0
 
     def stretches(self) -> list[Stretch]:
-        """Returns them, the oldest first. All but the last are closed, and that one needs a `flush`."""
+        """Returns the stretches, oldest first. Only the last is open, and it is incomplete until `flush`."""
         return list(self._stretches)
 
     def chunks(self, metric: str, since: float) -> list[Chunk]:
         """Returns the metric's chunks that begin at `since` or later, the oldest first."""
         self._write_repeats(metric)
-        return [one.chunks[metric] for one in self._stretches if one.start >= since and metric in one.chunks]
+        return [
+            stretch.chunks[metric] for stretch in self._stretches if stretch.start >= since and metric in stretch.chunks
+        ]
 
 
 def _share_columns(stretch: Stretch) -> Work[None]:
-    """Lets equal columns be one. Most series of a node stand still, and then cost next to nothing."""
+    """Deduplicates equal columns. Most series are constant, and then use almost no memory."""
     seen: dict[bytes, Column] = {}
     effort = 0
     for chunk in stretch.chunks.values():

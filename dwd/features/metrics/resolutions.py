@@ -63,32 +63,32 @@ def resolution_for(step_seconds: float) -> Resolution:
 
 def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> Chunk:
     """Makes the chunk of a stretch from the finer chunks in it. Gains are added; gauges keep min, mean and max."""
-    made = Chunk(start=start, step=resolution.step, slots=resolution.stretch // resolution.step)
+    coarse = Chunk(start=start, step=resolution.step, slots=resolution.stretch // resolution.step)
     for chunk in chunks:
-        slices = _slices(chunk, made)
+        slices = _map_slots(chunk, coarse)
         for labels, parts in chunk.series.items():
-            into = made.series.setdefault(labels, {})
-            for part, column, reduce, fold in _reductions(parts):
-                _reduce(into.setdefault(part, gaps(made.slots)), column, slices, reduce, fold)
+            into = coarse.series.setdefault(labels, {})
+            for part, column, reduce, fold in _list_reductions(parts):
+                _reduce(into.setdefault(part, gaps(coarse.slots)), column, slices, reduce, fold)
             if MEAN in parts:
-                _mark_ends(into.setdefault(ENDED, gaps(made.slots)), parts, slices)
-    for parts in made.series.values():
+                _mark_ends(into.setdefault(ENDED, gaps(coarse.slots)), parts, slices)
+    for parts in coarse.series.values():
         _finish(parts)
-    return made
+    return coarse
 
 
 _Reduce = Callable[[Sequence[float]], float]
 _Fold = Callable[[float, float], float]
 
 
-def _slices(fine: Chunk, coarse: Chunk) -> list[tuple[int, slice]]:
+def _map_slots(fine: Chunk, coarse: Chunk) -> list[tuple[int, slice]]:
     """Returns each coarse slot that the fine chunk touches, with the fine slots in it."""
     factor, offset = coarse.step // fine.step, (fine.start - coarse.start) // fine.step
     touched = range(offset // factor, min(coarse.slots, -(-(offset + fine.slots) // factor)))
     return [(slot, slice(max(0, slot * factor - offset), (slot + 1) * factor - offset)) for slot in touched]
 
 
-def _reductions(parts: Parts) -> list[tuple[str, Column, _Reduce, _Fold]]:
+def _list_reductions(parts: Parts) -> list[tuple[str, Column, _Reduce, _Fold]]:
     if MEAN not in parts:
         return [(part, column, sum, operator.add) for part, column in parts.items()]
     means = parts[MEAN]
@@ -117,7 +117,7 @@ def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> N
 def _finish(parts: Parts) -> None:
     """Turns the sums of a gauge into means. Noisy fractions keep seven digits, which halves their size on disk."""
     if SUM in parts:
-        parts[SUM] = _rounded(parts[SUM])
+        parts[SUM] = _round_to_float32(parts[SUM])
     if MEAN not in parts:
         return
     if not known(parts[ENDED]):
@@ -127,9 +127,9 @@ def _finish(parts: Parts) -> None:
         parts[MEAN] = parts.pop(MIN)
         del parts[MAX]
     else:
-        means = _rounded(array("d", map(operator.truediv, parts[MEAN], counts)))
+        means = _round_to_float32(array("d", map(operator.truediv, parts[MEAN], counts)))
         parts[MEAN] = array("d", map(min, map(max, means, parts[MIN]), parts[MAX]))
 
 
-def _rounded(column: Column) -> Column:
+def _round_to_float32(column: Column) -> Column:
     return array("d", array("f", column))

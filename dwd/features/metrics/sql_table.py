@@ -26,8 +26,8 @@ MINUTES, HOURS = RESOLUTIONS[1:]
 MINUTES_SECONDS = MINUTES.kept - DAY_SECONDS
 POINTS_A_CALL = 360
 CALL_SECONDS = 8.0
-_OF_METRIC = frozenset({"name", "kind"})
-_OF_SERIES = _OF_METRIC | {"node", "labels"}
+_METRIC_COLUMNS = frozenset({"name", "kind"})
+_SERIES_COLUMNS = _METRIC_COLUMNS | {"node", "labels"}
 """A query that wants only the distinct values of these gets one row for each series."""
 _READS: Mapping[str, Mapping[str, tuple[Read, float]]] = {
     "counter": {"value": (Read.RATE, 0), "increase": (Read.INCREASE, 0)},
@@ -61,7 +61,7 @@ METRICS = table(
 
 
 async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    """Raises Unavailable if a node that the filter admits does not answer."""
+    """Yields the table's rows in batches. Raises Unavailable if a node that matches the filter does not respond."""
     names, now_ms = scan.ranges("name"), clock.unix_ms()
 
     async def ask(queries: Iterable[Query], span: Span) -> Answer:
@@ -70,14 +70,14 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
             raise silent(missing)
         return answer
 
-    for instrument in (one for one in catalogue.instruments().values() if holds(names, one.name)):
-        queries = _queries(instrument, scan)
+    for instrument in (metric for metric in catalogue.instruments().values() if holds(names, metric.name)):
+        queries = _build_queries(instrument, scan)
         first = next(iter(queries.values()))
-        if scan.distinct and _OF_SERIES.issuperset(scan.columns):
-            span = _one_window(HOURS.step if _OF_METRIC.issuperset(scan.columns) else HOURS.kept, now_ms)
+        if scan.distinct and _SERIES_COLUMNS.issuperset(scan.columns):
+            span = _build_point_span(HOURS.step if _METRIC_COLUMNS.issuperset(scan.columns) else HOURS.kept, now_ms)
             if not (answer := await ask([first], span)).results[0]:
-                answer = await ask([first], span := _one_window(HOURS.kept, now_ms))
-            yield _rows(instrument, list(queries), span, answer)
+                answer = await ask([first], span := _build_point_span(HOURS.kept, now_ms))
+            yield _build_rows(instrument, list(queries), span, answer)
             continue
         waiting, in_gap = list(spans(*scan.period(), now_ms=now_ms))[::-1], False
         while waiting:
@@ -87,17 +87,17 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
             except InvalidArgument:  # the metric has too many series for so many points
                 if span.points == 1:
                     raise
-                waiting += _halves(span)
+                waiting += _split_span(span)
                 continue
-            yield _rows(instrument, list(queries), span, answer)
+            yield _build_rows(instrument, list(queries), span, answer)
             if waiting and not answer.results[0] and not in_gap:  # one look may spare asking for each older span
-                older = _one_window(HOURS.kept, waiting[-1].end_unix_ms)
+                older = _build_point_span(HOURS.kept, waiting[-1].end_unix_ms)
                 waiting = waiting if (await ask([first], older)).results[0] else []
             in_gap = not answer.results[0]
 
 
-def _one_window(seconds: int, until_ms: int) -> Span:
-    """Returns a single point, which tells of all minutes that have ended in so many seconds."""
+def _build_point_span(seconds: int, until_ms: int) -> Span:
+    """Returns a single-point span of `seconds` that ends at the last whole minute up to `until_ms`."""
     return Span(step_seconds=seconds, end_unix_ms=until_ms - until_ms % (MINUTES.step * 1000))
 
 
@@ -112,14 +112,14 @@ def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
             yield Span(seconds=seconds, step_seconds=step, end_unix_ms=end * 1000)
 
 
-def _halves(span: Span) -> tuple[Span, Span]:
+def _split_span(span: Span) -> tuple[Span, Span]:
     """Returns the older half, and the newer one."""
     newer = span.points // 2 * span.step
     older = replace(span, seconds=span.seconds - newer, end_unix_ms=span.end_unix_ms - newer * 1000)
     return older, replace(span, seconds=newer - span.step)
 
 
-def _queries(instrument: metrics.Instrument, scan: Scan) -> dict[str, Query]:
+def _build_queries(instrument: metrics.Instrument, scan: Scan) -> dict[str, Query]:
     by = (*instrument.labels, *catalogue.ADDED_LABELS, NODE)
     return {
         column: Query(metric=instrument.name, read=read, quantile=quantile, by=by)
@@ -128,22 +128,22 @@ def _queries(instrument: metrics.Instrument, scan: Scan) -> dict[str, Query]:
     }
 
 
-def _rows(instrument: metrics.Instrument, columns: list[str], span: Span, answer: Answer) -> Iterator[Row]:
-    read = [{frozenset(one.labels.items()): one.values for one in result} for result in answer.results]
+def _build_rows(instrument: metrics.Instrument, columns: list[str], span: Span, answer: Answer) -> Iterator[Row]:
+    read = [{frozenset(entry.labels.items()): entry.values for entry in result} for result in answer.results]
     for series in answer.results[0]:
         labels = dict(series.labels)
-        same: Row = {
+        common: Row = {
             "name": instrument.name,
             "node": labels.pop(NODE),
             "labels": labels,
             "kind": catalogue.kind(instrument),
             "seconds": span.step,
         }
-        values = [one.get(frozenset(series.labels.items())) for one in read]
+        values = [by_labels.get(frozenset(series.labels.items())) for by_labels in read]
         for point in reversed(range(span.points)):
             if series.values[point] is not None:
-                numbers = {column: found[point] for column, found in zip(columns, values, strict=True) if found}
-                yield {**same, **numbers, "time": answer.times_ms[point]}
+                numbers = {column: points[point] for column, points in zip(columns, values, strict=True) if points}
+                yield {**common, **numbers, "time": answer.times_ms[point]}
 
 
 TABLE = OperatorTable(

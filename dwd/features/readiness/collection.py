@@ -29,7 +29,7 @@ _COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS, "b
 
 
 async def collect_inventory(context: FeatureContext) -> Inventory:
-    """Raises as `MetaClient` and the handlers do."""
+    """Collects this region's configuration and capacity. Raises the errors of `MetaClient` and the handlers."""
     await context.meta.refresh_view(deadline=context.deadline())
     regional = [
         kind
@@ -53,7 +53,10 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
 
 
 def _is_configuration(kind: Kind) -> bool:
-    """What backups leave out is history or hardware, which regions need not agree on. Operators are an exception."""
+    """Returns whether regions should agree on this kind.
+
+    That applies to operators and to kinds that are backed up. The others are history or hardware.
+    """
     is_saved = any(isinstance(rule, Saved) for rule in (*kind.tables.values(), *kind.records.values()))
     return bool(kind.title) and (is_saved or kind.name == "operators")
 
@@ -64,7 +67,7 @@ async def _digest_entries(context: FeatureContext, kind: Kind) -> dict[str, str]
 
 
 def digest_entry(entry: Any) -> str:
-    """Secrets are masked first. They may differ between regions, and a digest would let a weak one be guessed."""
+    """Hashes an entry with its secrets masked. They may differ between regions, and a hash could expose weak ones."""
     document = entry.model_dump(mode="json", exclude_defaults=True) if isinstance(entry, BaseModel) else entry
     return _digest(json.dumps(document, sort_keys=True).encode())
 

@@ -1,4 +1,4 @@
-"""Lockouts and the allow-list, as control keeps them.
+"""Defines the lockouts and allow-list entries that the control group stores.
 
     credential  place       what it does
     key         address     the key is refused there, unless its account is familiar with that network
@@ -23,28 +23,28 @@ OIDC_SUBJECT = "oidc/"
 UNFAMILIAR = "unfamiliar"
 GUESSERS_MAX = 400
 MISUSERS_MAX = 100
-"""Lockouts of keys that signed have room of their own, so that guessers cannot use it up."""
+"""Lockouts for misuse of a valid key have their own limit, so that failed sign-ins cannot exhaust it."""
 ALLOWANCES_MAX = 100
 REPEAT_MS = DAY_SECONDS * 1000
-"""A lockout is remembered for so long after its end."""
+"""How long a lockout is remembered after it ends, so that a repeat can be recognized."""
 
 
 @frozen
 class Subject:
-    """Whom a finding or a lockout is about. With nothing named, that is the whole cluster."""
+    """The target of a detection or lockout. `place` is an address or network. No fields means the whole cluster."""
 
     who: str = ""
-    """The account, as the doors name it: "user/NAME", "token/ID" or "operator/NAME"."""
+    """The account, as the APIs name it: "user/NAME", "token/ID" or "operator/NAME"."""
     credential: str = ""
     place: str = ""
 
     @property
     def name(self) -> str:
-        """What control keeps its lockout under."""
+        """The record name of this subject's lockout in the control group."""
         return f"{self.credential}@{self.place}"
 
     def is_named(self, target: str) -> bool:
-        """Returns whether an operator means this subject by a key, an account, an address or a network."""
+        """Returns whether `target`, which is a key, account, address or network, matches this subject."""
         return target in {self.credential, self.who} or overlap(target, self.place)
 
     def __str__(self) -> str:
@@ -56,7 +56,7 @@ class Subject:
 
 @frozen
 class Lockout:
-    """A record of control. Its answer is SLOW or LOCK. `strikes` counts it and those that it repeats."""
+    """A stored lockout. `answer` is its action, SLOW or LOCK, and `strikes` counts consecutive lockouts."""
 
     subject: Subject
     answer: Action
@@ -68,7 +68,7 @@ class Lockout:
 
 @frozen
 class Allowance:
-    """A record of control. Without detectors it holds for all, and with `until_ms` 0 for ever."""
+    """An allow-list entry. Without `detectors` it covers all of them, and with `until_ms` 0 it never expires."""
 
     target: str
     detectors: tuple[Detector, ...] = ()
@@ -82,44 +82,46 @@ class Allowance:
 
 def is_allowed(allowances: Iterable[Allowance], detector: Detector, subject: Subject, now_ms: int) -> bool:
     return any(
-        one.holds(now_ms) and (not one.detectors or detector in one.detectors) and subject.is_named(one.target)
-        for one in allowances
+        entry.holds(now_ms) and (not entry.detectors or detector in entry.detectors) and subject.is_named(entry.target)
+        for entry in allowances
     )
 
 
 class Lockouts:
-    """All that control keeps, also those that have ended. `changes` tells what was done to them; None is a removal."""
+    """All stored lockouts, including expired ones. `changes` collects the updates, with None for a removal."""
 
     def __init__(self, kept: Iterable[Lockout] = ()) -> None:
-        self._by_name = {one.subject.name: one for one in kept}
+        self._by_name = {lockout.subject.name: lockout for lockout in kept}
         self.changes: dict[str, Lockout | None] = {}
 
     def in_force(self, now_ms: int) -> list[Lockout]:
-        return [one for one in self._by_name.values() if now_ms < one.until_ms]
+        return [lockout for lockout in self._by_name.values() if now_ms < lockout.until_ms]
 
     def find(self, credential: str, place: str, now_ms: int) -> Lockout | None:
         """Returns the lockout of exactly this subject, if it is in force."""
-        found = self._by_name.get(f"{credential}@{place}")
-        return found if found is not None and now_ms < found.until_ms else None
+        lockout = self._by_name.get(f"{credential}@{place}")
+        return lockout if lockout is not None and now_ms < lockout.until_ms else None
 
     def impose(self, subject: Subject, answer: Action, detector: Detector, seconds: int, now_ms: int) -> Lockout | None:
-        """Returns None where there is no room. A repetition lasts twice as long as the lockout before it."""
+        """Adds and returns a lockout, or returns None at the limit. A repeat lasts twice as long as the last one."""
         last = self._by_name.get(subject.name)
         if last is None and not self._make_room(subject, now_ms):
             return None
         strikes = last.strikes + 1 if last is not None and now_ms - last.until_ms < REPEAT_MS else 1
         until_ms = now_ms + 1000 * min(seconds << (strikes - 1), LOCKOUT_SECONDS_MAX)
-        made = Lockout(
+        lockout = Lockout(
             subject=subject, answer=answer, detector=detector, since_ms=now_ms, until_ms=until_ms, strikes=strikes
         )
-        self._by_name[subject.name] = self.changes[subject.name] = made
-        return made
+        self._by_name[subject.name] = self.changes[subject.name] = lockout
+        return lockout
 
     def _make_room(self, subject: Subject, now_ms: int) -> bool:
-        alike = [one for one in self._by_name.values() if bool(one.subject.place) is bool(subject.place)]
-        if len(alike) < (GUESSERS_MAX if subject.place else MISUSERS_MAX):
+        same_kind = [
+            lockout for lockout in self._by_name.values() if bool(lockout.subject.place) is bool(subject.place)
+        ]
+        if len(same_kind) < (GUESSERS_MAX if subject.place else MISUSERS_MAX):
             return True
-        oldest = min(alike, key=lambda one: one.until_ms)
+        oldest = min(same_kind, key=lambda lockout: lockout.until_ms)
         if now_ms < oldest.until_ms:
             return False
         del self._by_name[oldest.subject.name]

@@ -13,7 +13,7 @@ Cell = TypeVar("Cell", bound=Hashable)
 
 CELLS_MAX = 6_000
 SUBJECT_CELLS = 3
-"""What a subject costs before it has a cell, in cells."""
+"""The fixed memory cost of a subject, measured in cells."""
 SLOTS = 12
 """A count leaves its window up to one slot early."""
 
@@ -43,18 +43,18 @@ class _Window(Generic[Cell]):
 
 
 class Counts(_Window[int]):
-    """Tells how often something happened to each subject. A cell is a slot of time with its count."""
+    """Counts events per subject in a sliding window. Each cell is a time slot with its count."""
 
     def add(self, subject: str, amount: int, now_ms: int) -> int:
-        """Returns the count in the window that ends now."""
+        """Adds `amount` and returns the subject's total in the current window."""
         slot = self._slot(now_ms)
-        cells = _live(self._take(subject), slot)
+        cells = _drop_expired(self._take(subject), slot)
         cells[slot] = cells.get(slot, 0) + amount
         self._put(subject, cells)
         return sum(cells.values())
 
     def total(self, subject: str, now_ms: int) -> int:
-        return sum(_live(self._subjects.get(subject, {}), self._slot(now_ms)).values())
+        return sum(_drop_expired(self._subjects.get(subject, {}), self._slot(now_ms)).values())
 
     def totals(self, now_ms: int) -> Iterator[tuple[str, int]]:
         """Yields the subjects that have a count now."""
@@ -67,10 +67,10 @@ class Counts(_Window[int]):
 
 
 class Members(_Window[Hashable]):
-    """Tells how many different things each subject has met. A cell is such a thing with its last time."""
+    """Counts distinct values per subject in a sliding window. Each cell is a value with when it was last seen."""
 
     def add(self, subject: str, member: Hashable, now_ms: int) -> int:
-        """Returns the number of members in the window that ends now."""
+        """Adds a member and returns the number of distinct members in the current window."""
         cells = self._take(subject)
         cells.pop(member, None)
         cells[member] = now_ms
@@ -80,6 +80,6 @@ class Members(_Window[Hashable]):
         return len(cells)
 
 
-def _live(cells: dict[int, int], slot: int) -> dict[int, int]:
-    """Slots that lie ahead go too: the clock was set back."""
+def _drop_expired(cells: dict[int, int], slot: int) -> dict[int, int]:
+    """Returns the slots in the window. Future slots, left by a clock that was set back, are dropped too."""
     return {earlier: count for earlier, count in cells.items() if 0 <= slot - earlier < SLOTS}

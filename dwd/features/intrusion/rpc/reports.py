@@ -28,15 +28,15 @@ class GrpcLeaders:
     async def failing(self, node: NodeId) -> list[tuple[str, int]]:
         stub = monitor_pb2_grpc.MonitorStub(self._channels.to(node))
         reply = await call(stub.TellFailing, pb.TellFailingRequest(), seconds=CALL_SECONDS, mutation=False)
-        return [(one.address, one.failures) for one in reply.failing]
+        return [(entry.address, entry.failures) for entry in reply.failing]
 
 
 def encode_report(report: Report) -> pb.ReportRequestsRequest:
     return pb.ReportRequestsRequest(
         uses=(pb.CallerUse(**{name: getattr(use, name) for name in _USE_FIELDS}) for use in report.uses),
         failures=(
-            pb.AddressFailures(address=one.address, count=one.count, keys=one.keys, unknown=one.unknown)
-            for one in report.failures
+            pb.AddressFailures(address=entry.address, count=entry.count, keys=entry.keys, unknown=entry.unknown)
+            for entry in report.failures
         ),
     )
 
@@ -45,7 +45,7 @@ def decode_report(reported: pb.ReportRequestsRequest) -> Report:
     return Report(
         uses=tuple(Use(**{name: getattr(use, name) for name in _USE_FIELDS}) for use in reported.uses),
         failures=tuple(
-            Failures(address=one.address, count=one.count, keys=dict(one.keys), unknown=set(one.unknown))
-            for one in reported.failures
+            Failures(address=entry.address, count=entry.count, keys=dict(entry.keys), unknown=set(entry.unknown))
+            for entry in reported.failures
         ),
     )

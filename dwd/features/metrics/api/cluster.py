@@ -36,19 +36,19 @@ from dwd.runtime.turns import in_turns
 
 SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
-"""A node that failed last time gets so long to show that it is back, before it is asked and waited for."""
+"""The timeout for probing a node that failed last time, before it is sent the real query."""
 QUERIES_CACHED = 256
 """Alert rules ask the same queries every few seconds."""
 MERGE_SECONDS = 0.1
-"""Nodes must answer so long before the deadline."""
+"""Nodes must answer this long before the deadline."""
 
 Calls = Callable[[NodeId, pb.TellMetricsRequest, float], Awaitable[pb.TellMetricsReply]]
-"""Asks another node, and waits for so many seconds. Raises DwError."""
+"""Queries another node, with a timeout in seconds. Raises DwError."""
 Word = TypeVar("Word", bound=StrEnum)
 
 
 class ClusterHistory:
-    """The `MetricHistory` of a daemon. `names` tells the nodes of the cluster, this one among them."""
+    """Implements `MetricHistory` across the cluster. `names` returns all nodes, including this one."""
 
     def __init__(
         self,
@@ -78,19 +78,19 @@ class ClusterHistory:
 
         async def ask(node: NodeId) -> list[Partial] | None:
             try:
-                return await self._partials(node, request, queries, span, deadline - MERGE_SECONDS)
+                return await self._fetch_partials(node, request, queries, span, deadline - MERGE_SECONDS)
             except InvalidArgument:
                 raise
             except (DwError, TimeoutError):
                 return None
 
         replies = await map_concurrent(names, ask)
-        answers = [one for one in replies if one is not None]
-        silent = [node for node, one in zip(names, replies, strict=True) if one is None]
+        answers = [reply for reply in replies if reply is not None]
+        silent = [node for node, reply in zip(names, replies, strict=True) if reply is None]
         self._silent = set(silent)
         return Answer(
             times_ms=span.times_ms(now_ms),
-            results=await in_turns(_merged(queries, answers)),
+            results=await in_turns(_merge_answers(queries, answers)),
             unreachable=tuple(sorted(names[node] for node in silent)),
         )
 
@@ -99,13 +99,13 @@ class ClusterHistory:
         require_modest(request.asked)
         request.DiscardUnknownFields()  # they would make the cache's keys unbounded
         queries, span = (
-            [_decode_query(one.SerializeToString()) for one in request.asked.queries],
+            [_decode_query(query.SerializeToString()) for query in request.asked.queries],
             span_of(request.asked),
         )
         name = self._names()[self._node]
         return partials_message(await self._local.tell(name, queries, span, request.now_unix_ms, deadline))
 
-    async def _partials(
+    async def _fetch_partials(
         self, node: NodeId, request: pb.TellMetricsRequest, queries: Sequence[Query], span: Span, deadline: float
     ) -> list[Partial]:
         if node == self._node:
@@ -125,7 +125,7 @@ def grpc_calls(channels: Channels) -> Calls:
     return tell
 
 
-def _merged(queries: Sequence[Query], answers: list[list[Partial]]) -> Work[tuple[tuple[Series, ...], ...]]:
+def _merge_answers(queries: Sequence[Query], answers: list[list[Partial]]) -> Work[tuple[tuple[Series, ...], ...]]:
     results = []
     for number, query in enumerate(queries):
         results.append((yield from merge(query, [partials[number] for partials in answers])))
@@ -147,7 +147,9 @@ def query_message(query: Query) -> pb.MetricQuery:
     return pb.MetricQuery(
         metric=query.metric,
         read=query.read,
-        where=[pb.LabelMatcher(label=one.label, match=one.match, value=one.value) for one in query.where],
+        where=[
+            pb.LabelMatcher(label=matcher.label, match=matcher.match, value=matcher.value) for matcher in query.where
+        ],
         window_seconds=query.window_seconds,
         quantile=query.quantile if query.read is Read.QUANTILE else None,
         by=query.by,
@@ -164,20 +166,23 @@ def _decode_query(encoded: bytes) -> Query:
 
 
 def query_of(message: pb.MetricQuery, usual: Read = Read.VALUE) -> Query:
-    """Raises InvalidArgument."""
+    """Parses a query message. `usual` is the default read function. Raises InvalidArgument."""
     return Query(
         metric=message.metric,
-        read=_word(message.read, usual, "read function"),
-        where=tuple(Matcher(one.label, one.value, _word(one.match, Match.EQUAL, "match")) for one in message.where),
+        read=_parse_enum(message.read, usual, "read function"),
+        where=tuple(
+            Matcher(matcher.label, matcher.value, _parse_enum(matcher.match, Match.EQUAL, "match"))
+            for matcher in message.where
+        ),
         window_seconds=message.window_seconds,
         quantile=message.quantile if message.HasField("quantile") else 0.99,
         by=tuple(message.by),
-        combine=_word(message.combine, Combine.SUM, "series aggregation"),
+        combine=_parse_enum(message.combine, Combine.SUM, "series aggregation"),
     )
 
 
 def span_of(request: pb.QueryMetricsRequest) -> Span:
-    """Raises InvalidArgument."""
+    """Returns the request's time range. Raises InvalidArgument."""
     return Span(seconds=request.seconds, step_seconds=request.step_seconds, end_unix_ms=request.end_unix_ms)
 
 
@@ -187,9 +192,9 @@ def require_few(queries: int) -> None:
 
 
 def require_modest(request: pb.QueryMetricsRequest) -> None:
-    """Call it before any query of the request is read. Raises InvalidArgument."""
+    """Raises InvalidArgument for too many queries or patterns. Call it before parsing any query."""
     require_few(len(request.queries))
-    patterns = {one.value for query in request.queries for one in query.where if one.match.endswith("~")}
+    patterns = {matcher.value for query in request.queries for matcher in query.where if matcher.match.endswith("~")}
     if len(patterns) > PATTERNS_MAX:
         message = f"too many patterns: {len(patterns)}"
         raise InvalidArgument("metrics.query", message, hint=f"send at most {PATTERNS_MAX} distinct patterns")
@@ -207,16 +212,18 @@ def partials_message(partials: Sequence[Partial]) -> pb.TellMetricsReply:
 
 
 def partials_of(reply: pb.TellMetricsReply, queries: int, points: int) -> list[Partial]:
-    """Raises Corrupt when the reply does not fit what was asked."""
+    """Decodes a node's partial answers. Raises Corrupt if they do not match the request."""
     partials = [Partial() for _ in range(queries)]
-    for one in reply.columns:
-        if one.query >= queries or len(one.values) != 8 * points:
+    for column in reply.columns:
+        if column.query >= queries or len(column.values) != 8 * points:
             raise Corrupt("metrics.answer", "a node's response does not match the query")
-        partials[one.query].setdefault(tuple(sorted(one.labels.items())), {})[one.part] = column_of(one.values)
+        partials[column.query].setdefault(tuple(sorted(column.labels.items())), {})[column.part] = column_of(
+            column.values
+        )
     return partials
 
 
-def _word(text: str, default: Word, what: str) -> Word:
+def _parse_enum(text: str, default: Word, what: str) -> Word:
     try:
         return type(default)(text) if text else default
     except ValueError:

@@ -24,7 +24,7 @@ from dwd.runtime.observability.query import Answer, Query, Span
 from dwd.runtime.turns import in_turns
 
 NOW_SECONDS = 3.0
-"""How long the nodes are waited for when a single point is asked for."""
+"""How long a query for a single point waits for the nodes."""
 POINTS_A_REPLY_MAX = 100_000
 
 
@@ -33,15 +33,15 @@ def list_metrics(request: pb.ListMetricsRequest) -> pb.ListMetricsReply:
     return pb.ListMetricsReply(
         metrics=[
             pb.MetricInfo(
-                name=one.name,
-                kind=catalogue.kind(one),
-                unit=one.unit,
-                description=one.description,
-                labels=one.labels,
-                prometheus_name=prometheus_name(one),
+                name=metric.name,
+                kind=catalogue.kind(metric),
+                unit=metric.unit,
+                description=metric.description,
+                labels=metric.labels,
+                prometheus_name=prometheus_name(metric),
             )
-            for one in catalogue.instruments().values()
-            if wanted in one.name or wanted in one.description.casefold()
+            for metric in catalogue.instruments().values()
+            if wanted in metric.name or wanted in metric.description.casefold()
         ]
     )
 
@@ -53,7 +53,7 @@ async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.Query
     queries, span = tuple(map(_checked, request.queries)), span_of(request)
     seconds = SPAN_SECONDS if span.points > 1 else NOW_SECONDS
     answer = await history.ask(queries, span, clock.monotonic() + seconds)
-    return await in_turns(_reply(queries, span, answer))
+    return await in_turns(_build_reply(queries, span, answer))
 
 
 def _checked(message: pb.MetricQuery) -> Query:
@@ -64,23 +64,23 @@ def _checked(message: pb.MetricQuery) -> Query:
     return query
 
 
-def _reply(queries: tuple[Query, ...], span: Span, answer: Answer) -> Work[pb.QueryMetricsReply]:
+def _build_reply(queries: tuple[Query, ...], span: Span, answer: Answer) -> Work[pb.QueryMetricsReply]:
     times = answer.times_ms
     reply = pb.QueryMetricsReply(
         start_unix_ms=times[0], end_unix_ms=times[-1], step_seconds=span.step, unreachable=answer.unreachable
     )
     points = 0
-    for query, found in zip(queries, answer.results, strict=True):
+    for query, all_series in zip(queries, answer.results, strict=True):
         result = reply.results.add(
             query=query_message(query),
             unit=catalogue.unit_of(catalogue.declared(query.metric), query.read),
             promql=promql(query, window=duration(span.step)),
         )
-        for series in found:
-            told = result.series.add(labels=series.labels)
-            for at, value in zip(times, series.values, strict=True):
+        for series in all_series:
+            message = result.series.add(labels=series.labels)
+            for unix_ms, value in zip(times, series.values, strict=True):
                 if value is not None:
-                    told.points.add(unix_ms=at, value=value)
+                    message.points.add(unix_ms=unix_ms, value=value)
             if (points := points + len(times)) > POINTS_A_REPLY_MAX:
                 raise too_large(query)
             if points % VALUES_A_PIECE < len(times):

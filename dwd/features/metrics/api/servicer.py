@@ -1,4 +1,4 @@
-"""The Metrics service: messages in, messages out."""
+"""Implements the Metrics gRPC service."""
 
 from __future__ import annotations
 

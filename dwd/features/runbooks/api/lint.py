@@ -20,7 +20,10 @@ from dwd.features.runbooks.library import shipped, source_of
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator", "Browsing/ShareObject")
-"""A run neither starts nor approves runs, starts jobs only so that it finds them again, and holds nobody's secret."""
+"""Methods that runbooks may not call.
+
+A run must not start or approve runs, start jobs that it cannot find again, or hold anyone's secret.
+"""
 READING = frozenset(
     {
         "ClusterSettings/PlanSettings",
@@ -44,12 +47,14 @@ def known_verbs() -> Verbs:
     methods = {}
     for full, access in METHODS.items():
         name = full.removeprefix(PREFIX)
-        found = method_descriptor(name)
-        if access.roles and not (found.client_streaming or found.server_streaming or name.startswith(WITHHELD)):
+        descriptor = method_descriptor(name)
+        if access.roles and not (
+            descriptor.client_streaming or descriptor.server_streaming or name.startswith(WITHHELD)
+        ):
             methods[name] = Method(
-                fields=frozenset(found.input_type.fields_by_name),
-                answers=frozenset(found.output_type.fields_by_name),
-                reads=name in READING or bool(found.GetOptions().Extensions[annotations_pb2.http].get),
+                fields=frozenset(descriptor.input_type.fields_by_name),
+                answers=frozenset(descriptor.output_type.fields_by_name),
+                reads=name in READING or bool(descriptor.GetOptions().Extensions[annotations_pb2.http].get),
                 validate=partial(request_of, name),
             )
     return Verbs(jobs=frozenset(JOBS), methods=methods)
@@ -59,7 +64,9 @@ def linted(choice: pb.RunbookChoice) -> pb.RunbookInfo:
     """Describes the runbook, or lists its problems. Raises NotFound."""
     runbook, problems = lint(source := chosen_source(choice), known_verbs())
     if runbook is None:
-        return pb.RunbookInfo(problems=[pb.RunbookProblem(line=one.line, message=one.message) for one in problems])
+        return pb.RunbookInfo(
+            problems=[pb.RunbookProblem(line=problem.line, message=problem.message) for problem in problems]
+        )
     return info_of(runbook, source)
 
 
@@ -74,31 +81,31 @@ def chosen_source(choice: pb.RunbookChoice) -> str:
 def info_of(runbook: Runbook, source: str = "") -> pb.RunbookInfo:
     parameters = [
         pb.RunbookParameter(
-            name=one.name,
-            type=one.type,
-            description=one.description,
-            required=one.required,
-            is_secret=one.secret,
-            default_value=as_text(one.default),
+            name=parameter.name,
+            type=parameter.type,
+            description=parameter.description,
+            required=parameter.required,
+            is_secret=parameter.secret,
+            default_value=as_text(parameter.default),
         )
-        for one in runbook.parameters
+        for parameter in runbook.parameters
     ]
     return pb.RunbookInfo(
         name=runbook.name,
         summary=runbook.summary,
         description=runbook.description,
         parameters=parameters,
-        outline=_outline(runbook.steps, "", ""),
+        outline=_format_outline(runbook.steps, "", ""),
         source=source,
     )
 
 
-def _outline(steps: Iterable[Step], indent: str, label: str) -> Iterator[str]:
+def _format_outline(steps: Iterable[Step], indent: str, label: str) -> Iterator[str]:
     for step in steps:
         loop, condition = step.for_each and f"for each of {step.for_each}", step.condition and f"if {step.condition}"
         yield f"{indent}{label}{step.id}: " + " ".join(filter(None, (step.action, step.verb, loop, condition)))
         for inner, word in ((step.children, ""), (step.on_failure, "on failure, "), (step.undo, "to undo, ")):
-            yield from _outline(inner, f"{indent}  ", word)
+            yield from _format_outline(inner, f"{indent}  ", word)
 
 
 def request_of(method: str, request: Mapping[str, Any]) -> Any:

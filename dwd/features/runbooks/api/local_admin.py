@@ -30,7 +30,7 @@ MAKERS_MAX = 16
 
 
 def person_behind(view: ControlView, name: str) -> str:
-    """Follows a token to the person who made it, also through other tokens. Returns nothing where one is gone."""
+    """Returns the person who created a token, directly or through other tokens, or "" if a token is gone."""
     for _ in range(MAKERS_MAX):
         kind, _, token = name.partition("/")
         if kind == PeerKind.OPERATOR.value or name.startswith(SINGLE_SIGN_ON):
@@ -78,7 +78,7 @@ class LocalAdmin:
 
     @asynccontextmanager
     async def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AsyncIterator[None]:
-        call = self._call_of(actor, "Jobs/StartJob", {"kind": kind, "arguments": arguments})
+        call = self._build_call(actor, "Jobs/StartJob", {"kind": kind, "arguments": arguments})
         calls.describe(call.request, call.message())
         with self._invoker.middleware.refusing(call.request):
             await require_start(self._context, actor.role, kind, arguments)  # arguments may need more than the verb
@@ -86,7 +86,7 @@ class LocalAdmin:
             yield
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
-        call = self._call_of(actor, method, request)
+        call = self._build_call(actor, method, request)
         answer = as_document(await self._invoker.unary(call))
         if call.request.audit is Audit.STRICT and call.request.effect is Effect.READ and "metadata" in answer:
             answer["metadata"] = {}  # every operator sees the record of a run, and no such look is audited
@@ -96,15 +96,15 @@ class LocalAdmin:
         if not self._context.meta.freshness.is_fresh():
             await self._context.meta.freshness.ensure()
 
-    def _call_of(self, actor: Actor, method: str, fields: Mapping[str, Any]) -> AdminCall:
+    def _build_call(self, actor: Actor, method: str, fields: Mapping[str, Any]) -> AdminCall:
         origin = Request(door=Interface.RUNBOOK, id=secrets.token_hex(8))
-        return AdminCall(origin, self._peer(actor), actor.role, method, partial(request_of, method, fields))
+        return AdminCall(origin, self._build_peer(actor), actor.role, method, partial(request_of, method, fields))
 
-    def _peer(self, actor: Actor) -> Peer:
+    def _build_peer(self, actor: Actor) -> Peer:
         kind, _, name = actor.name.partition("/")
         view, key, expires = self._context.meta.view, b"", 0
         if kind == PeerKind.BEARER.value and (token := view.api_token(name)):
             expires = token.expires_unix_ms
-        elif row := next((one for one in view.operators().operators if one.name == name), None):
+        elif row := next((operator for operator in view.operators().operators if operator.name == name), None):
             key, expires = row.key, row.expires_unix_ms
         return Peer(kind=PeerKind(kind), name=name, node_id=None, expires_unix_ms=expires, key=key)
