@@ -1,7 +1,7 @@
 """Stores the metrics history in one SQLite file of bounded size, which one thread at a time may use.
 
-Samples are appended to `journal`. When a stretch (a fixed time range) ends, its chunks go to `chunks` and its samples are deleted.
-Samples that a process left behind become chunks at the next start.
+Samples are appended to `journal`. When a stretch (a fixed time range) ends, its chunks go to `chunks` and its
+samples are deleted. Samples that a process left behind become chunks at the next start.
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;

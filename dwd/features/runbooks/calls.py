@@ -1,4 +1,4 @@
-"""What a run and a dry run do alike: calling a method, and finding a webhook."""
+"""Calls admin methods and finds webhooks, for both real runs and dry runs."""
 
 from __future__ import annotations
 
@@ -24,8 +24,11 @@ Webhooks = Callable[[str], Webhook | None]
 async def call(
     admin: AdminPort, actor: Actor, task: Task, secrets: Mapping[str, str], fence: Fence | None = None
 ) -> tuple[Any, dict[str, str]]:
-    """Returns the answer with handles for its secrets, and those. Raises what the method raises, DeadlineExceeded."""
-    step, found = task.step, dict[str, str]()
+    """Calls the step's method. Returns the response with its secrets replaced by handles, and those secrets.
+
+    Raises the method's errors, and DeadlineExceeded.
+    """
+    step, new_secrets = task.step, dict[str, str]()
     try:
         async with asyncio.timeout((step.action is Action.DO and step.timeout_ms / 1000) or CALL_SECONDS):
             with fenced_by(fence) if fence else nullcontext():
@@ -38,20 +41,21 @@ async def call(
         raise OutcomeUnknown(
             "runbook.defect", f"{step.verb} failed with an internal error: {type(error).__name__}"
         ) from None
-    return concealed(answer, task.path, found), found
+    return concealed(answer, task.path, new_secrets), new_secrets
 
 
 def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
     """Returns None for a step that only logs. A runbook names a remote, never an address. Raises NotFound."""
     if not (name := str(task.input["to"])):
         return None
-    found = webhooks(name) if re.fullmatch(r"[\w.-]+(/[\w-][\w.-]*)*", name, re.ASCII) else None
-    if found is None:
+    webhook = webhooks(name) if re.fullmatch(r"[\w.-]+(/[\w-][\w.-]*)*", name, re.ASCII) else None
+    if webhook is None:
         raise NotFound(
             "runbook.no_webhook", f"{name[:64]!r} does not refer to a known remote", hint="see `dwctl remote add`"
         )
-    return found
+    return webhook
 
 
 def told(error: DwError, secrets: Mapping[str, str]) -> str:
+    """Formats an error and its hint, with secrets masked."""
     return scrubbed(f"{error.message}; {error.hint}" if error.hint else error.message, secrets)

@@ -15,4 +15,4 @@ class RunbookContext(DrContext):
 
     @classmethod
     def of(cls, dr: DrContext, admin: AdminPort) -> RunbookContext:
-        return cls(admin=admin, **{one.name: getattr(dr, one.name) for one in fields(DrContext)})
+        return cls(admin=admin, **{field.name: getattr(dr, field.name) for field in fields(DrContext)})

@@ -26,8 +26,6 @@ _CHANGING = frozenset({Action.DO, Action.RUN, Action.ASK})
 
 
 class DryRun:
-    """One dry run."""
-
     def __init__(self, context: RunbookContext, webhooks: Webhooks, actor: Actor, secrets: Mapping[str, str]) -> None:
         self._context, self._webhooks, self._actor, self._secrets = context, webhooks, actor, secrets
         self._admin = context.admin
@@ -70,7 +68,7 @@ class DryRun:
         if step.starts_job:
             request = {"kind": step.verb, "arguments": with_plain_words(step.verb, task.arguments), "force": step.force}
             plan = await self._admin.call(self._actor, "Jobs/PlanJob", request)
-            lines = (*plan["lines"], *plan["estimates"], *(f"warning: {one}" for one in plan["warnings"]))
+            lines = (*plan["lines"], *plan["estimates"], *(f"warning: {text}" for text in plan["warnings"]))
             return replace(entry, text="\n".join(f"- {line}" for line in lines))
         if step.verb and self._admin.verbs.methods[step.verb].reads:
             result, _ = await call(self._admin, self._actor, task, self._secrets)
@@ -82,22 +80,22 @@ class DryRun:
         elif step.action is Action.WAIT:
             return replace(entry, text=f"waits {format_duration(step.timeout_ms / 1000)}")
         elif step.action is Action.APPROVE:
-            return self._approvable(entry)
+            return self._check_approvers(entry)
         return entry
 
-    def _approvable(self, entry: Entry) -> Entry:
+    def _check_approvers(self, entry: Entry) -> Entry:
         role, count = entry.input["role"], entry.input["count"]
-        able = [
+        eligible = [
             row.name
             for row in self._context.meta.view.operators().operators
             if row.standing is Standing.ENABLED
             and row.role >= Role[role.upper()]
             and f"operator/{row.name}" != self._actor.person
         ]
-        if len(able) >= count:
-            return replace(entry, text=f"{entry.text}\n\n{count} of these must approve: {', '.join(able)}")
+        if len(eligible) >= count:
+            return replace(entry, text=f"{entry.text}\n\n{count} of these must approve: {', '.join(eligible)}")
         why = (
             f"the run would wait here: approvals required from role {role}: {count}, eligible operators: "
-            f"{len(able)}; see `dwctl operator add`"
+            f"{len(eligible)}; see `dwctl operator add`"
         )
         return replace(entry, state=State.UNSURE, error=why)

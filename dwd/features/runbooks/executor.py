@@ -38,9 +38,9 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.notifications.webhook import HttpPoster
 
 VERSION = 19
-"""Before this, the earlier runner may have been of a release whose calls carry no fence."""
+"""Below this active version, the previous runner's calls may carry no fencing token."""
 FENCE_SECONDS = 10.0
-"""A run waits no longer for the shards, because it may be there to repair one."""
+"""The longest wait for fencing the shards. It is limited because the run may be meant to repair one."""
 _OUTSIDE_METADATA = (
     "Admin/DeleteBucket",  # a worker completes a deletion that was begun
     "Admin/SetWorker",
@@ -58,7 +58,7 @@ _OUTSIDE_METADATA = (
     "Siem/TestSink",
     "Sql/",
 )
-"""These may act on a node's memory, on Raft itself, on other regions or on other servers, which know no lease."""
+"""Methods that may act on a node's memory, Raft itself, other regions or other servers, which check no lease."""
 _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conflicts/")
 """In a `strong` bucket, other regions carry these out too."""
 V = TypeVar("V")
@@ -85,11 +85,11 @@ class StepExecutor:
 
     async def resume(self) -> None:
         """Reads what earlier runners recorded, and fences any calls that they may still make."""
-        self.entries = {one.path: one for one in await self._journal.entries(self._job.id)}
-        self._number = max((one.number for one in self.entries.values()), default=0)
+        self.entries = {entry.path: entry for entry in await self._journal.entries(self._job.id)}
+        self._number = max((entry.number for entry in self.entries.values()), default=0)
         self._secrets = await self._journal.secrets(self._job.id)
-        unsettled = (one for one in self.entries.values() if one.state in {State.RUNNING, State.DOUBTFUL})
-        if any((method := self._admin.verbs.methods.get(one.verb)) and not method.reads for one in unsettled):
+        unsettled = (entry for entry in self.entries.values() if entry.state in {State.RUNNING, State.DOUBTFUL})
+        if any((method := self._admin.verbs.methods.get(entry.verb)) and not method.reads for entry in unsettled):
             self._shards_fenced = await fence_shards(self._job, self._context.meta.shards(), seconds=FENCE_SECONDS)
             if not self._shards_fenced:
                 _log.warning("a shard may still accept a call from an earlier job runner", job=job_name(self._job.id))
@@ -101,24 +101,24 @@ class StepExecutor:
             self._number += 1
             entry = await self._record(task.entry(self._number, self._now()))
         elif task.stop and entry.state in {State.WAITING, State.DOUBTFUL}:
-            entry = await self._dismissed(task)
+            entry = await self._cancel_waiting_step(task)
         elif task.stop:
-            entry = await self._record(await self._stopped(task, entry))
-        elif entry.state is State.RUNNING and not self._repeatable(task):
+            entry = await self._record(await self._cancel_step(task, entry))
+        elif entry.state is State.RUNNING and not self._is_repeatable(task):
             caveat = "" if self._shards_fenced and is_fenced(self._context, task.step.verb) else f"; {_LATE_CALL}"
             entry = await self._record(in_doubt(entry, f"the job runner was interrupted{caveat}"))
         elif entry.state is State.RUNNING and task.step.action is Action.NOTIFY:
             entry = await self._record(
-                self._retried(entry, "the job runner was interrupted, so the notification may arrive twice")
+                self._reset_for_retry(entry, "the job runner was interrupted, so the notification may arrive twice")
             )
         while entry.state in OPEN:
             if entry.state in {State.WAITING, State.DOUBTFUL}:
-                entry = await self._heard(task, entry)
+                entry = await self._wait_for_reply(task, entry)
             elif entry.state is State.RETRYING:
-                await self._rest_until(self._now() + (task.step.pause_ms if _has_failed(entry) else 0))
-                entry = await self._record(self._retried(entry, entry.error))
+                await self._sleep_until(self._now() + (task.step.pause_ms if _has_failed(entry) else 0))
+                entry = await self._record(self._reset_for_retry(entry, entry.error))
             else:
-                entry = await self._record(_or_again(task, await self._attempt(task, entry)))
+                entry = await self._record(_retry_if_allowed(task, await self._attempt(task, entry)))
         _log.info("runbook step finished", job=job_name(self._job.id), step=entry.path, state=entry.state.value)
 
     async def _attempt(self, task: Task, entry: Entry) -> Entry:
@@ -134,7 +134,7 @@ class StepExecutor:
                 case Action.NOTIFY:
                     await self._notify(task)
                 case Action.WAIT:
-                    await self._rest_until(entry.tried_unix_ms + task.step.timeout_ms)
+                    await self._sleep_until(entry.tried_unix_ms + task.step.timeout_ms)
                 case _:
                     state = State.WAITING
         except DwError as error:
@@ -148,14 +148,16 @@ class StepExecutor:
         return replace(entry, state=state)
 
     async def _call(self, task: Task, entry: Entry) -> Entry:
-        actor = await self._starter(task.step.verb)
+        actor = await self._authorize_starter(task.step.verb)
         try:
             result, secrets = await call(self._admin, actor, task, self._secrets, self._job.fence)
         except DwError as error:
             if error.code == FENCED:
                 raise
             owes_undo = bool(task.step.undo) and len(entry.earlier) + 1 >= task.step.attempts
-            unknown = isinstance(error, OutcomeUnknown | DeadlineExceeded) and (owes_undo or not self._repeatable(task))
+            unknown = isinstance(error, OutcomeUnknown | DeadlineExceeded) and (
+                owes_undo or not self._is_repeatable(task)
+            )
             return (in_doubt if unknown else failed)(entry, told(error, self._secrets))
         self._secrets |= secrets
         self._unsealed[task.path] = packed(secrets)
@@ -163,20 +165,20 @@ class StepExecutor:
 
     async def _check(self, task: Task, entry: Entry) -> Entry:
         while True:
-            found = await self._call(task, entry)
-            if found.state is State.DONE or self._now() >= entry.tried_unix_ms + task.step.timeout_ms:
-                return found
-            await self._rest(entry)
+            result = await self._call(task, entry)
+            if result.state is State.DONE or self._now() >= entry.tried_unix_ms + task.step.timeout_ms:
+                return result
+            await self._back_off(entry)
 
     async def _start(self, task: Task, entry: Entry) -> Entry:
         step, context = task.step, self._context
-        while (job := await self._insist(partial(self._started, task))) is None:
-            actor = await self._starter(step.verb)
+        while (job := await self._retry(partial(self._find_started_job, task))) is None:
+            actor = await self._authorize_starter(step.verb)
             try:
-                async with self._admin.starting(actor, step.verb, self._arguments(task)):
+                async with self._admin.starting(actor, step.verb, self._normalize_arguments(task)):
                     job, joined = await context.jobs.start(
                         step.verb,
-                        self._arguments(task),
+                        self._normalize_arguments(task),
                         agreed="",
                         force=step.force,
                         asked_by=actor.name,
@@ -184,34 +186,34 @@ class StepExecutor:
                         fence=self._job.fence,
                     )
             except OutcomeUnknown:
-                await self._rest(entry)
+                await self._back_off(entry)
             else:
                 return replace(entry, job=job, joined=joined)
         return replace(entry, job=job)
 
-    def _arguments(self, task: Task) -> dict[str, str]:
+    def _normalize_arguments(self, task: Task) -> dict[str, str]:
         """Returns a job's arguments as its row holds them. "2h ago" counts from the run's start, in every attempt."""
         return normalized(task.step.verb, task.arguments, stamp_ms(self._row.created))
 
-    async def _started(self, task: Task) -> JobId | None:
+    async def _find_started_job(self, task: Task) -> JobId | None:
         """Finds the job of an attempt whose outcome is unknown. Job ids and revisions are both log indexes."""
-        kept, context = await self._journal.steps.find(key_of(self._job.id, task.path)), self._context
-        wanted, before, more = (arguments_of(self._arguments(task)), self._row.asked_by), NEWEST, True
-        while kept and more:
+        record, context = await self._journal.steps.find(key_of(self._job.id, task.path)), self._context
+        wanted, before, more = (arguments_of(self._normalize_arguments(task)), self._row.asked_by), NEWEST, True
+        while record and more:
             page = await context.jobs.page(
                 over=True, kind=task.step.verb, before=before, limit=20, deadline=context.deadline()
             )
             more = page.more
             for row in page.jobs:
-                if (before := row.job) < kept.revision:
+                if (before := row.job) < record.revision:
                     return None
                 if (row.arguments, row.asked_by) == wanted:
                     return row.job
         return None
 
     async def _follow(self, task: Task, entry: Entry, job: JobId) -> Entry:
-        runbook, deadline, late = self._context.jobs, self._context.deadline, False
-        while not (row := await self._insist(lambda: runbook.get(job, deadline=deadline()))).over:
+        jobs, deadline, late = self._context.jobs, self._context.deadline, False
+        while not (row := await self._retry(lambda: jobs.get(job, deadline=deadline()))).over:
             late = 0 < task.step.timeout_ms <= self._now() - entry.tried_unix_ms
             if (late or task.stop) and entry.joined:
                 return failed(
@@ -219,8 +221,8 @@ class StepExecutor:
                 )
             if (late or task.stop) and row.state is not JobState.CANCELLING:
                 with suppress(Conflict):  # it has ended meanwhile
-                    await self._insist(lambda: runbook.ask(job, JobWish.CANCEL, deadline=deadline()))
-            await self._rest(entry)
+                    await self._retry(lambda: jobs.ask(job, JobWish.CANCEL, deadline=deadline()))
+            await self._back_off(entry)
         if row.state is not JobState.DONE:
             why = f"failed: {row.error}" if row.error else "timed out" if late else "was cancelled"
             return failed(entry, f"{job_name(job)} {why}")
@@ -228,7 +230,7 @@ class StepExecutor:
         return await in_pool(task.judged, replace(entry, text=row.result), result)
 
     async def _notify(self, task: Task) -> None:
-        actor = await self._starter(JOB_KIND)
+        actor = await self._authorize_starter(JOB_KIND)
         message = {"runbook": self._job.arguments["runbook"], "job": job_name(self._job.id), "step": task.path}
         message |= {"by": actor.name, "text": task.text}
         _log.warning("runbook notification", **message)
@@ -238,85 +240,87 @@ class StepExecutor:
             except DwError as error:
                 raise DwError(error.code, error.message, hint="see `dwctl remote list`") from error
 
-    async def _heard(self, task: Task, entry: Entry) -> Entry:
+    async def _wait_for_reply(self, task: Task, entry: Entry) -> Entry:
         """Waits for an operator's reply. An acknowledged reply counts, however close to the timeout it came."""
         waiting, key = entry.state, key_of(self._job.id, task.path)
         until = entry.tried_unix_ms + entry.timeout_ms
 
-        def moved(found: Entry) -> Entry:
-            if found.state is not waiting:
-                return found
-            after = settled(found)
-            if after is None and waiting is State.DOUBTFUL and found.claimed and task.step.idempotent:
-                return replace(found, state=State.RETRYING, error="the script was interrupted")
+        def advance(current: Entry) -> Entry:
+            if current.state is not waiting:
+                return current
+            after = settled(current)
+            if after is None and waiting is State.DOUBTFUL and current.claimed and task.step.idempotent:
+                return replace(current, state=State.RETRYING, error="the script was interrupted")
             if waiting is State.DOUBTFUL:
-                return self._stamped(after or found)
+                return self._set_end_time(after or current)
             if after is None and self._now() >= until:
-                unknown = found.claimed and not task.step.idempotent
-                after = (in_doubt if unknown else failed)(found, "timed out waiting for a response")
-            return self._stamped(_or_again(task, after or found))
+                unknown = current.claimed and not task.step.idempotent
+                after = (in_doubt if unknown else failed)(current, "timed out waiting for a response")
+            return self._set_end_time(_retry_if_allowed(task, after or current))
 
         while entry.state is waiting:
-            await self._rest(entry)
-            kept = await self._insist(lambda: self._journal.steps.find(key))
-            entry = kept.value if kept else entry
-            if moved(entry).state is not waiting:
-                entry = await self._insist(lambda: self._journal.amend(self._job.id, task.path, moved, self._job.fence))
+            await self._back_off(entry)
+            record = await self._retry(lambda: self._journal.steps.find(key))
+            entry = record.value if record else entry
+            if advance(entry).state is not waiting:
+                entry = await self._retry(
+                    lambda: self._journal.amend(self._job.id, task.path, advance, self._job.fence)
+                )
             self.entries[task.path] = entry
         return entry
 
-    async def _dismissed(self, task: Task) -> Entry:
+    async def _cancel_waiting_step(self, task: Task) -> Entry:
         """Ends a cancelled run's step that waits for an operator. An earlier reply or claim still counts."""
 
-        def ended(found: Entry) -> Entry:
-            return self._stamped(_cut_short(settled(found) or found)) if found.state in OPEN else found
+        def cancel(current: Entry) -> Entry:
+            return self._set_end_time(_cut_short(settled(current) or current)) if current.state in OPEN else current
 
-        entry = await self._insist(lambda: self._journal.amend(self._job.id, task.path, ended, self._job.fence))
+        entry = await self._retry(lambda: self._journal.amend(self._job.id, task.path, cancel, self._job.fence))
         self.entries[task.path] = entry
         return entry
 
-    async def _stopped(self, task: Task, entry: Entry) -> Entry:
-        """Ends any other step of a run that was cancelled."""
+    async def _cancel_step(self, task: Task, entry: Entry) -> Entry:
+        """Ends a cancelled run's step that is not waiting for an operator."""
         if entry.state is State.RUNNING and task.step.starts_job:
-            if not (job := entry.job or await self._insist(partial(self._started, task))):
+            if not (job := entry.job or await self._retry(partial(self._find_started_job, task))):
                 return replace(entry, state=State.CANCELLED)
             with suppress(NotFound):
                 entry = await self._follow(task, replace(entry, job=job), job)
         return _cut_short(entry)
 
-    def _repeatable(self, task: Task) -> bool:
+    def _is_repeatable(self, task: Task) -> bool:
         method = self._admin.verbs.methods.get(task.step.verb)
         return method is None or method.reads or task.step.idempotent
 
-    async def _starter(self, verb: str) -> Actor:
-        actor = await self._insist(lambda: self._admin.identify(self._row.asked_by, since=self._row.created))
+    async def _authorize_starter(self, verb: str) -> Actor:
+        actor = await self._retry(lambda: self._admin.identify(self._row.asked_by, since=self._row.created))
         self._admin.require(actor, verb)
         await self._job.wait(0)  # raises where the lease has lapsed meanwhile
         return actor
 
-    def _retried(self, entry: Entry, why: str) -> Entry:
+    def _reset_for_retry(self, entry: Entry, why: str) -> Entry:
         entry = replace(entry, error="", output=None, replies=(), job=None, joined=False, claimed=False)
         earlier = (*entry.earlier, why)[-ATTEMPTS_MAX:]
         return replace(entry, state=State.RUNNING, earlier=earlier, tried_unix_ms=self._now())
 
-    def _stamped(self, entry: Entry) -> Entry:
+    def _set_end_time(self, entry: Entry) -> Entry:
         return entry if entry.state in OPEN else replace(entry, ended_unix_ms=self._now())
 
     async def _record(self, entry: Entry) -> Entry:
-        entry, job, secret = self._stamped(entry), self._job, self._unsealed.pop(entry.path, None)
+        entry, job, secret = self._set_end_time(entry), self._job, self._unsealed.pop(entry.path, None)
         if entry.state in {State.WAITING, State.DOUBTFUL}:
 
-            def opened(found: Entry) -> Entry:  # a write that is repeated must not wipe a reply
-                return found if found.state is entry.state else entry
+            def begin_waiting(current: Entry) -> Entry:  # a write that is repeated must not wipe a reply
+                return current if current.state is entry.state else entry
 
-            await self._insist(lambda: self._journal.amend(job.id, entry.path, opened, job.fence))
+            await self._retry(lambda: self._journal.amend(job.id, entry.path, begin_waiting, job.fence))
         else:
             key = key_of(job.id, entry.path)
-            await self._insist(lambda: self._journal.steps.put(key, entry, secret=secret, fence=job.fence))
+            await self._retry(lambda: self._journal.steps.put(key, entry, secret=secret, fence=job.fence))
         self.entries[entry.path] = entry
         return entry
 
-    async def _insist(self, act: Callable[[], Awaitable[V]]) -> V:
+    async def _retry(self, act: Callable[[], Awaitable[V]]) -> V:
         """Retries until the control group answers or the lease is lost: an election must not leave a step in doubt."""
         while True:
             try:
@@ -330,11 +334,11 @@ class StepExecutor:
                 self.failure = ""
                 return answer
 
-    async def _rest(self, entry: Entry) -> None:
+    async def _back_off(self, entry: Entry) -> None:
         """Sleeps for a quarter of the time that the attempt has taken, within bounds."""
         await self._job.wait(min(LOOK_SECONDS_MAX, max(LOOK_SECONDS_MIN, (self._now() - entry.tried_unix_ms) / 4000)))
 
-    async def _rest_until(self, unix_ms: int) -> None:
+    async def _sleep_until(self, unix_ms: int) -> None:
         while (left_ms := unix_ms - self._now()) > 0:
             await self._job.wait(min(LOOK_SECONDS_MAX, left_ms / 1000))
 
@@ -349,11 +353,11 @@ def _cut_short(entry: Entry) -> Entry:
 def _has_failed(entry: Entry) -> bool:
     """Returns whether a step is repeated because it failed, and not because it was in doubt."""
     if entry.action is Action.RUN:  # the report of a script is a reply without a text
-        return not entry.claimed or any(not one.text for one in entry.replies)
+        return not entry.claimed or any(not reply.text for reply in entry.replies)
     return not (entry.replies and entry.verb)
 
 
-def _or_again(task: Task, entry: Entry) -> Entry:
+def _retry_if_allowed(task: Task, entry: Entry) -> Entry:
     again = entry.state is State.FAILED and len(entry.earlier) + 1 < task.step.attempts
     return replace(entry, state=State.RETRYING) if again else entry
 

@@ -1,6 +1,6 @@
-"""Keeps runs and their steps as records of control. The secrets of a run are sealed, and are wiped when it ends.
+"""Stores runs and their steps in the control group. A run's secrets are encrypted, and wiped when it ends.
 
-An *order* carries what must not stand in the arguments of a job, from the call that starts a run to its first runner.
+An *order* is a stored run request. It passes data that must not appear in job arguments to the first runner.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.meta.core.fencing import Fence
 
 RUNS_KEPT = 100
 ORDER_MS = 600_000
-"""An order that no live job names is removed after so long."""
+"""An order that no live job names is removed after this long."""
 
 
 @frozen
@@ -77,8 +77,8 @@ class Journal:
         """Raises PermissionDenied below the starter's role: resuming and cancelling act with the starter's rights."""
         if role is Role.ADMIN:
             return
-        kept = await self.runs.find(key_of(row.job))
-        starter = kept.value.starter if kept else await self._context.admin.identify(row.asked_by)
+        record = await self.runs.find(key_of(row.job))
+        starter = record.value.starter if record else await self._context.admin.identify(row.asked_by)
         if role < starter.role:
             message = (
                 f"pausing, resuming or cancelling {job_name(row.job)} requires the role {starter.role.name.lower()}"
@@ -87,7 +87,9 @@ class Journal:
 
     async def entries(self, job: JobId) -> list[Entry]:
         """Returns the steps in the order in which they began."""
-        return sorted([kept.value async for kept in self.steps.each(key_of(job, ""))], key=lambda one: one.number)
+        return sorted(
+            [record.value async for record in self.steps.each(key_of(job, ""))], key=lambda entry: entry.number
+        )
 
     async def amend(self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None) -> Entry:
         """Changes a step that people and the runner may write at the same time."""
@@ -102,15 +104,15 @@ class Journal:
 
     async def secrets(self, job: JobId) -> dict[str, str]:
         """Returns the secret parameters and outputs by their handles."""
-        boxes = [self.runs.secret(kept) async for kept in self.runs.each(key_of(job))]
-        boxes += [self.steps.secret(kept) async for kept in self.steps.each(key_of(job, ""))]
+        boxes = [self.runs.secret(record) async for record in self.runs.each(key_of(job))]
+        boxes += [self.steps.secret(record) async for record in self.steps.each(key_of(job, ""))]
         return {name: secret for box in boxes if box for name, secret in json.loads(box).items()}
 
     async def close(self, job: JobId, run: Run, fence: Fence) -> None:
         """Wipes the secrets of a run, and records its end."""
-        async for kept in self.steps.each(key_of(job, "")):
-            if kept.sealed:
-                await self.steps.put(kept.name, kept.value, secret=b"", fence=fence)
+        async for record in self.steps.each(key_of(job, "")):
+            if record.sealed:
+                await self.steps.put(record.name, record.value, secret=b"", fence=fence)
         await self.runs.put(key_of(job), run, secret=b"", fence=fence)
 
     async def trim(self, fence: Fence) -> None:

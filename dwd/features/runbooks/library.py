@@ -1,4 +1,4 @@
-"""Finds the runbooks that are shipped, and parses any off the event loop."""
+"""Loads the built-in runbooks, and parses runbooks off the event loop."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ SPELLINGS_VERSION = 19
 
 @cache
 def shipped() -> Mapping[str, str]:
-    """Returns the sources by name, in that order."""
-    found = read_folder(Path(__file__).with_name("shipped"))
-    return dict(sorted((name.removesuffix(".yaml"), text.decode()) for name, text in found.items()))
+    """Returns the sources of the built-in runbooks, sorted by name."""
+    files = read_folder(Path(__file__).with_name("shipped"))
+    return dict(sorted((name.removesuffix(".yaml"), text.decode()) for name, text in files.items()))
 
 
 def source_of(name: str) -> str:
-    """Raises NotFound."""
+    """Returns a built-in runbook's source. Raises NotFound."""
     if name not in shipped():
         hint = "run `dwctl runbook list`; to use a file, specify a name that ends in .yaml"
         raise NotFound("runbook.not_found", f"runbook {name[:64]!r} not found", hint=hint)
@@ -34,14 +34,18 @@ def source_of(name: str) -> str:
 
 
 async def load(context: RunbookContext, source: str) -> Runbook:
-    """Raises InvalidArgument."""
+    """Parses a runbook in the thread pool. Raises InvalidArgument."""
     return await in_pool(parse, source, context.admin.verbs)
 
 
 def require_known_spellings(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
     """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
     places = [f"the value on line {line}" for line in runbook.new_spellings]
-    booleans = (one.name for one in runbook.parameters if one.type == "boolean" and one.name in kept_texts)
+    booleans = (
+        parameter.name
+        for parameter in runbook.parameters
+        if parameter.type == "boolean" and parameter.name in kept_texts
+    )
     places += [name for name in booleans if kept_texts[name] not in {"true", "yes", "false", "no"}]
     if places and context.meta.version(CONTROL_GROUP) < SPELLINGS_VERSION:
         raise too_early(f"{places[0]}, unless it is written like 90m or true,", SPELLINGS_VERSION)

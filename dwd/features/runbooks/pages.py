@@ -1,4 +1,4 @@
-"""Runbooks: their list, the dry run that comes before a start, and runs that wait for people."""
+"""Serves the console pages that list, dry-run and start runbooks, and answer their waiting steps."""
 
 from __future__ import annotations
 
@@ -11,36 +11,36 @@ from dwd.api.console.pages.lists import ROWS
 from dwd.base.errors import NotFound
 
 FIELD = "parameter."
-"""Begins the name of a form's field that holds a parameter."""
+"""The name prefix of form fields that hold parameters."""
 STEPS_MAX = 200
 
 
-async def _shipped(view: View) -> Values:
+async def _load_runbooks(view: View) -> Values:
     return {"rows": (await view.look("Runbooks/ListRunbooks")).runbooks}
 
 
-async def _runs(view: View) -> Values:
-    found = await view.look("Runbooks/ListRunbookRuns", runbook=view.arguments["name"])
-    rows = sorted(found.runs, key=lambda one: one.over)[:ROWS]
+async def _load_runs(view: View) -> Values:
+    reply = await view.look("Runbooks/ListRunbookRuns", runbook=view.arguments["name"])
+    rows = sorted(reply.runs, key=lambda run: run.over)[:ROWS]
     live = await view.look("Jobs/ListJobs", kind="runbook.run", limit=ROWS)
-    return {"rows": rows, "blockers": {one.job: one.blocker for one in live.jobs}}
+    return {"rows": rows, "blockers": {job.job: job.blocker for job in live.jobs}}
 
 
-async def _runbook(view: View) -> Values:
+async def _load_runbook(view: View) -> Values:
     name = view.arguments["name"]
     for book in (await view.look("Runbooks/ListRunbooks")).runbooks:
         if book.name == name:
-            return {"book": book, "given": _given(view), "field": FIELD}
+            return {"book": book, "given": _parse_parameters(view), "field": FIELD}
     raise NotFound("runbook.not_found", f"runbook {name[:64]!r} not found", hint="see `dwctl runbook list`")
 
 
-def _given(view: View) -> dict[str, str]:
-    """The parameters stand in one variable of the address, so only dwctl can pass secrets."""
+def _parse_parameters(view: View) -> dict[str, str]:
+    """Returns the parameters. They come from the URL, so only dwctl can pass secrets."""
     return dict(parse_qsl(view.arguments["given"]))
 
 
-def _order(view: View) -> dict[str, object]:
-    return {"runbook": {"name": view.arguments["name"]}, "parameters": _given(view)}
+def _build_order(view: View) -> dict[str, object]:
+    return {"runbook": {"name": view.arguments["name"]}, "parameters": _parse_parameters(view)}
 
 
 async def _prepare(view: View, form: Arguments) -> Done:
@@ -50,19 +50,19 @@ async def _prepare(view: View, form: Arguments) -> Done:
     return Done(message="", go_to=url("runbooks", view.arguments["name"], "dry-run", given=urlencode(given)))
 
 
-async def _rehearsal(view: View) -> Values:
-    return {"run": await view.call("Runbooks/RehearseRunbook", **_order(view))}
+async def _load_dry_run(view: View) -> Values:
+    return {"run": await view.call("Runbooks/RehearseRunbook", **_build_order(view))}
 
 
 async def _start(view: View, _form: Arguments) -> Done:
-    run = await view.call("Runbooks/StartRunbook", **_order(view))
+    run = await view.call("Runbooks/StartRunbook", **_build_order(view))
     return Done(message=f"Run {run.job} has started.", go_to=url("runbooks", "runs", run.job))
 
 
-async def _run(view: View) -> Values:
+async def _load_run(view: View) -> Values:
     run = await view.look("Runbooks/GetRunbookRun", job=view.arguments["job"], brief=True)
     earlier, latest = run.steps[:-STEPS_MAX], run.steps[-STEPS_MAX:]
-    return {"run": run, "shown": [*[one for one in earlier if one.wants][:ROWS], *latest]}
+    return {"run": run, "shown": [*[step for step in earlier if step.wants][:ROWS], *latest]}
 
 
 async def _approve(view: View, form: Arguments) -> Done:
@@ -78,21 +78,21 @@ async def _answer(view: View, form: Arguments) -> Done:
     return Done(message=f"You answered step {step.step}.")
 
 
-_RUNS = Part(name="runs", load=_runs)
+_RUNS = Part(name="runs", load=_load_runs)
 PAGES = (
     Page(
         path="/ui/runbooks",
         title="Runbooks",
         template="runbooks.html",
         section=Section.OPERATE,
-        parts=(_RUNS, Part(name="shipped", load=_shipped, seconds=None)),
+        parts=(_RUNS, Part(name="shipped", load=_load_runbooks, seconds=None)),
         files=("pages.css",),
     ),
     Page(
         path="/ui/runbooks/runs/{job}",
         title="Run {job}",
         template="run.html",
-        parts=(Part(name="steps", load=_run, seconds=3),),
+        parts=(Part(name="steps", load=_load_run, seconds=3),),
         actions={"approve": _approve, "refuse": _approve, "answer": _answer, **STEERING},
         files=("pages.css",),
     ),
@@ -101,7 +101,7 @@ PAGES = (
         title="Runbook {name}",
         template="runbooks.html",
         query=("given",),
-        load=_runbook,
+        load=_load_runbook,
         parts=(_RUNS,),
         actions={"prepare": _prepare},
         files=("pages.css",),
@@ -111,7 +111,7 @@ PAGES = (
         title="Dry run of {name}",
         template="dry_run.html",
         query=("given",),
-        load=_rehearsal,
+        load=_load_dry_run,
         actions={"start": _start},
         files=("pages.css",),
     ),

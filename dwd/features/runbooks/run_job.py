@@ -28,14 +28,14 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.records import Kept
 
 LIVE_MAX = 16
-"""Leaves most of the cluster's live jobs to others, those that runs start among them."""
+"""The most concurrent runs. It leaves most job slots for other jobs, including those that runs start."""
 AT_ONCE = 8
 REPORT_SECONDS = 1.0
 OUTCOME_BYTES_MAX = 2_000
 
 
 class RunbookKind:
-    """Implements `JobKind`. It mostly rests, so a runner must not count it among the jobs that it runs at once."""
+    """Implements `JobKind`. It mostly waits, so a runner must not count it among the jobs that it runs at once."""
 
     name = JOB_KIND
 
@@ -52,10 +52,10 @@ class RunbookKind:
             )
         source = ""
         if "order" in arguments:
-            await self._order(arguments)
+            await self._read_order(arguments)
         else:
             source = await RunbookStore(self._context).read_source(arguments.get("runbook", ""))
-            bind(runbook := await load(self._context, source), _parameters(arguments), {})
+            bind(runbook := await load(self._context, source), _extract_parameters(arguments), {})
             require_known_spellings(self._context, runbook, arguments)
         line = (
             f"run {arguments['runbook']} with the permissions of whoever starts it; see `dwctl runbook status` "
@@ -69,22 +69,24 @@ class RunbookKind:
     async def verify(self, job: RunningJob) -> None:
         run = await self._carry_out(job, Mode.RUN)
         if run.state != "done":
-            raise DwError("runbook.failed", run.outcome, hint=_see(job))
+            raise DwError("runbook.failed", run.outcome, hint=_format_hint(job))
         job.conclude(run.outcome)
 
     async def cancelled(self, job: RunningJob) -> None:
         run = await self._carry_out(job, Mode.CANCEL)
         if run.state == "done":
-            raise Conflict("runbook.over", "the run had already finished, so nothing was undone", hint=_see(job))
+            raise Conflict(
+                "runbook.over", "the run had already finished, so nothing was undone", hint=_format_hint(job)
+            )
         if run.state == "failed":
-            raise DwError("runbook.failed", run.outcome, hint=_see(job))
+            raise DwError("runbook.failed", run.outcome, hint=_format_hint(job))
 
     async def _carry_out(self, job: RunningJob, mode: Mode) -> Run:
-        """Returns the run once it is over."""
+        """Executes the run to its end, and returns its record."""
         context, journal = self._context, Journal(self._context)
         row = await context.jobs.get(job.id, deadline=context.deadline())
-        kept = await journal.runs.find(key_of(job.id))
-        run = kept.value if kept else await self._begin(journal, job, row)
+        record = await journal.runs.find(key_of(job.id))
+        run = record.value if record else await self._begin(journal, job, row)
         if run.state:
             return run
         if "order" in job.arguments:
@@ -94,7 +96,7 @@ class RunbookKind:
             runbook = await load(context, run.source)
             await executor.resume()
             interpreter = Interpreter(runbook, run.parameters, run=job_name(job.id), by=row.asked_by)
-            state, outcome = _summed_up(await _drive(job, interpreter, executor, mode), executor.entries, mode)
+            state, outcome = _summarize(await _drive(job, interpreter, executor, mode), executor.entries, mode)
         except DwError as error:
             if error.retryable or error.code == FENCED:
                 raise
@@ -108,7 +110,7 @@ class RunbookKind:
 
     async def _begin(self, journal: Journal, job: RunningJob, row: JobRow) -> Run:
         if "order" in job.arguments:
-            order = await self._order(job.arguments)
+            order = await self._read_order(job.arguments)
             if order.value.starter.name != row.asked_by:
                 raise PermissionDenied("runbook.not_starter", "the run was requested by someone else")
             run, secret = order.value, journal.orders.secret(order)
@@ -117,7 +119,7 @@ class RunbookKind:
             run = Run(
                 runbook=job.arguments["runbook"],
                 source=source,
-                parameters=bind(await load(self._context, source), _parameters(job.arguments), {})[0],
+                parameters=bind(await load(self._context, source), _extract_parameters(job.arguments), {})[0],
                 starter=await self._context.admin.identify(row.asked_by, since=row.created),
                 began_unix_ms=stamp_ms(row.created),
             )
@@ -125,7 +127,7 @@ class RunbookKind:
         await journal.runs.put(key_of(job.id), run, secret=secret, fence=job.fence)
         return run
 
-    async def _order(self, arguments: Mapping[str, str]) -> Kept[Run]:
+    async def _read_order(self, arguments: Mapping[str, str]) -> Kept[Run]:
         order = await Journal(self._context).orders.find(arguments["order"])
         if order is None or arguments != {"order": order.name, "runbook": order.value.runbook}:
             raise NotFound("runbook.no_order", "run request not found", hint="use `dwctl runbook run`")
@@ -139,43 +141,46 @@ async def _drive(job: RunningJob, interpreter: Interpreter, executor: StepExecut
         async with asyncio.TaskGroup() as group:
             while True:
                 # Both are looked at in one instant: a step that ends during the turn must not be begun again.
-                working, entries = {path: one for path, one in working.items() if not one.done()}, {**executor.entries}
+                working, entries = (
+                    {path: running for path, running in working.items() if not running.done()},
+                    {**executor.entries},
+                )
                 turn = await in_pool(interpreter.turn, entries, mode)
                 if not turn.tasks:
                     return turn
                 for task in turn.tasks:
                     if task.path not in working and len(working) < AT_ONCE:
                         working[task.path] = group.create_task(executor.perform(task))
-                await _until_one_ends(job, executor, set(working.values()))
+                await _wait_for_any_step(job, executor, set(working.values()))
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None
 
 
-async def _until_one_ends(job: RunningJob, executor: StepExecutor, working: set[asyncio.Task[None]]) -> None:
-    said = None
-    while not any(one.done() for one in working):
+async def _wait_for_any_step(job: RunningJob, executor: StepExecutor, working: set[asyncio.Task[None]]) -> None:
+    reported = None
+    while not any(task.done() for task in working):
         await asyncio.wait(working, timeout=REPORT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
-        waiting = [one for one in executor.entries.values() if one.state in OPEN]
-        blocker = "; ".join(f"{one.path}: {next_move(one, job_name(job.id)) or one.state}" for one in waiting)
+        waiting = [entry for entry in executor.entries.values() if entry.state in OPEN]
+        blocker = "; ".join(f"{entry.path}: {next_move(entry, job_name(job.id)) or entry.state}" for entry in waiting)
         if executor.failure:
             blocker = f"a call that is being retried: {executor.failure}; {blocker}".removesuffix("; ")
-        if blocker != said:
-            said = blocker
+        if blocker != reported:
+            reported = blocker
             await job.report(done=len(executor.entries) - len(waiting), blocker=blocker)
 
 
-def _summed_up(turn: Turn, entries: Mapping[str, Entry], mode: Mode) -> tuple[str, str]:
+def _summarize(turn: Turn, entries: Mapping[str, Entry], mode: Mode) -> tuple[str, str]:
     if mode is Mode.RUN and not turn.failure:
-        states = [one.state for one in entries.values()]
+        states = [entry.state for entry in entries.values()]
         return "done", "steps: " + ", ".join(f"{states.count(state)} {state}" for state in State if state in states)
-    said = [turn.failure or "the run was cancelled", *([f"steps undone: {turn.undone}"] if turn.undone else [])]
-    said += [f"NOT undone: {trouble}" for trouble in turn.not_undone]
-    return "failed" if turn.failure or turn.not_undone else "cancelled", "; ".join(said)
+    parts = [turn.failure or "the run was cancelled", *([f"steps undone: {turn.undone}"] if turn.undone else [])]
+    parts += [f"NOT undone: {trouble}" for trouble in turn.not_undone]
+    return "failed" if turn.failure or turn.not_undone else "cancelled", "; ".join(parts)
 
 
-def _parameters(arguments: Mapping[str, str]) -> dict[str, str]:
+def _extract_parameters(arguments: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in arguments.items() if name != "runbook"}
 
 
-def _see(job: RunningJob) -> str:
+def _format_hint(job: RunningJob) -> str:
     return f"see `dwctl runbook status {job_name(job.id)}`"

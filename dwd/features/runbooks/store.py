@@ -25,7 +25,7 @@ class StoredRunbook:
 
 
 class RunbookStore:
-    """Calls that wait raise what `Records` raises."""
+    """Manages stored runbooks. Its async methods raise the errors of `Records`."""
 
     def __init__(self, context: RunbookContext) -> None:
         self._context, self._records = context, context.records(KIND, StoredRunbook)
@@ -54,13 +54,13 @@ class RunbookStore:
             raise InvalidArgument("runbook.invalid", message, hint="remove some before you add others")
 
     async def put(self, name: str, source: str) -> None:
-        """Raises as `check` does."""
+        """Validates and stores a runbook. Raises the errors of `check`."""
         await self.check(name, source, {record.name: record.value.source async for record in self._records.each()})
         await self._records.put(name, StoredRunbook(source=source))
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     async def remove(self, name: str) -> None:
-        """Raises NotFound."""
+        """Deletes a stored runbook. Raises NotFound."""
         if await self._records.find(name) is None:
             message = f"stored runbook {name[:64]!r} not found"
             raise NotFound("runbook.not_found", message, hint="see `dwctl runbook list`")

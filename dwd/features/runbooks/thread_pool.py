@@ -21,10 +21,10 @@ _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 
 async def in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
     """Runs `work` in the pool. Its expressions yield often to the event loop, and stop if the caller is cancelled."""
-    left = threading.Event()
+    caller_gone = threading.Event()
 
     def pause() -> None:
-        if left.wait(PAUSE_SECONDS):
+        if caller_gone.wait(PAUSE_SECONDS):
             raise asyncio.CancelledError
 
     def run() -> V:
@@ -34,4 +34,4 @@ async def in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
     try:
         return await asyncio.get_running_loop().run_in_executor(_POOL, run)
     finally:
-        left.set()
+        caller_gone.set()

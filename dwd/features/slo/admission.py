@@ -17,7 +17,7 @@ RISKY_JOBS = frozenset({"bucket.profile", "shard.merge"})
 
 
 class Admission:
-    """It holds no state, and reads as the ledger does."""
+    """Holds back risky work while an error budget is low. It is stateless, and reads through `SloReader`."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._view, self._reader = meta.view, SloReader(meta, clock)
@@ -27,11 +27,13 @@ class Admission:
         return HOLD_RISKY_WORK.of(self._view.topology())
 
     def blocker(self, standings: Iterable[BudgetStatus]) -> str:
-        """Returns what risky work waits for, or nothing. A missed drill says nothing about how clients fare."""
+        """Describes what risky work must wait for, or returns "". Drill objectives do not affect clients, and are
+        ignored.
+        """
         low = [
-            one.objective.name
-            for one in standings
-            if one.objective.unit is not Unit.DRILLS and one.budget_left is not None and one.budget_left < LOW
+            status.objective.name
+            for status in standings
+            if status.objective.unit is not Unit.DRILLS and status.budget_left is not None and status.budget_left < LOW
         ]
         if not low or not self.binds:
             return ""

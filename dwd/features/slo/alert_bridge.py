@@ -12,11 +12,11 @@ WHY_CHARACTERS_MAX = 200
 def exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
     """Returns the maintenance windows of the whole cluster, by name. One with matchers only mutes some alerts."""
     return {
-        one.name: Exclusion(
-            start=one.starts_unix_ms // 1000,
-            end=one.ends_unix_ms // 1000,
-            why=f"{one.comment[:WHY_CHARACTERS_MAX] or 'no reason given'} ({one.name}, by {one.author})",
+        window.name: Exclusion(
+            start=window.starts_unix_ms // 1000,
+            end=window.ends_unix_ms // 1000,
+            why=f"{window.comment[:WHY_CHARACTERS_MAX] or 'no reason given'} ({window.name}, by {window.author})",
         )
-        for one in maintenance_windows(copy)
-        if not one.matchers
+        for window in maintenance_windows(copy)
+        if not window.matchers
     }

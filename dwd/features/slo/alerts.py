@@ -17,19 +17,19 @@ _DIAGNOSIS = "Check which nodes, buckets and errors consumed the budget, and whi
 _RUNBOOK = "docs/how-to/slos.md#explain-an-error-budget"
 
 
-def _burns(pair: str, rate: float, windows: str) -> Threshold:
+def _build_burn_threshold(pair: str, rate: float, windows: str) -> Threshold:
     signal = level("dwd.slo.burn.sustained", "objective", of_leader=True, pair=pair)
     return Threshold(signal, Is.ABOVE, rate, f"The burn rate is at least {{value}} over {windows}")
 
 
-def _of_the_objective(*rules: str) -> tuple[Inhibition, ...]:
+def _inhibit_same_objective(*rules: str) -> tuple[Inhibition, ...]:
     return tuple(Inhibition(rule=name, equal=("objective",)) for name in rules)
 
 
 RULES = (
     Rule(
         name="SloFastBurn",
-        condition=_burns("fast", 14.4, "both the last hour and the last 5 minutes"),
+        condition=_build_burn_threshold("fast", 14.4, "both the last hour and the last 5 minutes"),
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
@@ -40,11 +40,11 @@ RULES = (
         command=_EXPLAIN,
         mitigation="Fix the cause now. If the burn started with a recent change, roll it back.",
         runbook=_RUNBOOK,
-        inhibits=_of_the_objective("SloMediumBurn", "SloSlowBurn"),
+        inhibits=_inhibit_same_objective("SloMediumBurn", "SloSlowBurn"),
     ),
     Rule(
         name="SloMediumBurn",
-        condition=_burns("medium", 6, "both the last 6 hours and the last 30 minutes"),
+        condition=_build_burn_threshold("medium", 6, "both the last 6 hours and the last 30 minutes"),
         severity=Severity.CRITICAL,
         for_seconds=5 * MINUTE,
         clear_seconds=5 * MINUTE,
@@ -55,11 +55,11 @@ RULES = (
         command=_EXPLAIN,
         mitigation="Fix the cause today.",
         runbook=_RUNBOOK,
-        inhibits=_of_the_objective("SloSlowBurn"),
+        inhibits=_inhibit_same_objective("SloSlowBurn"),
     ),
     Rule(
         name="SloSlowBurn",
-        condition=_burns("slow", 1, "both the last 3 days and the last 6 hours"),
+        condition=_build_burn_threshold("slow", 1, "both the last 3 days and the last 6 hours"),
         severity=Severity.WARNING,
         for_seconds=HOUR,
         clear_seconds=30 * MINUTE,
@@ -102,7 +102,7 @@ RULES = (
         command=_EXPLAIN,
         mitigation="Make only changes that improve reliability, and notify the stakeholders of the objective.",
         runbook=_RUNBOOK,
-        inhibits=_of_the_objective("ErrorBudgetLow"),
+        inhibits=_inhibit_same_objective("ErrorBudgetLow"),
     ),
 )
 SECTIONS = {"SLOs and alert delivery": RULES}

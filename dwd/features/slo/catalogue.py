@@ -1,4 +1,4 @@
-"""Knows the objectives in force, and keeps the applied ones in control."""
+"""Lists the active objectives, and stores those applied by operators in the control group."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
 
-_ONE = "applied"
+_RECORD_NAME = "applied"
 
 
 @frozen
@@ -26,7 +26,7 @@ class Applied:
 
 @frozen
 class Difference:
-    """How the objectives in force change. Those that `changed` are as they are afterwards."""
+    """A change to the active objectives. `changed` has the new definitions."""
 
     added: tuple[Objective, ...]
     changed: tuple[Objective, ...]
@@ -34,7 +34,7 @@ class Difference:
 
 
 class Catalogue:
-    """It holds no state. Every call raises Unavailable on a node without a copy of control."""
+    """Reads and replaces objectives. Every call raises Unavailable without a local copy of the control group."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -43,30 +43,34 @@ class Catalogue:
     def known(self) -> tuple[Objective, ...]:
         """Returns the objectives as this node's copy of control has them."""
         view = self._meta.view
-        applied = (one for kept in self._records.known(view) for one in kept.value.objectives)
+        applied = (objective for record in self._records.known(view) for objective in record.value.objectives)
         return in_force(TIER.of(view.topology()), applied)
 
     async def current(self) -> tuple[Objective, ...]:
-        """Returns the objectives as control has them. Raises what asking raises."""
-        kept = await self._records.find(_ONE)
-        return in_force(TIER.of(self._meta.view.topology()), kept.value.objectives if kept else ())
+        """Reads the current objectives from the control group, and raises the errors of that read."""
+        record = await self._records.find(_RECORD_NAME)
+        return in_force(TIER.of(self._meta.view.topology()), record.value.objectives if record else ())
 
     async def apply(self, objectives: tuple[Objective, ...], *, by: str, dry_run: bool) -> Difference:
         """Replaces all applied objectives. Raises NotFound for a bucket, Conflict, and what proposing raises."""
         deadline = self._clock.monotonic() + CALL_SECONDS
-        for bucket in sorted({one.bucket for one in objectives if one.bucket}):
+        for bucket in sorted({objective.bucket for objective in objectives if objective.bucket}):
             if (await self._meta.read(GetBucket(name=bucket), deadline=deadline)).bucket is None:
                 raise NotFound("slo.no_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
-        kept, tier = await self._records.find(_ONE), TIER.of(self._meta.view.topology())
-        old = kept.value.objectives if kept else ()
-        before, after = ({one.name: one for one in in_force(tier, applied)} for applied in (old, objectives))
+        record, tier = await self._records.find(_RECORD_NAME), TIER.of(self._meta.view.topology())
+        old = record.value.objectives if record else ()
+        before, after = (
+            {objective.name: objective for objective in in_force(tier, applied)} for applied in (old, objectives)
+        )
         difference = Difference(
-            added=tuple(one for name, one in after.items() if name not in before),
-            changed=tuple(one for name, one in after.items() if before.get(name, one) != one),
-            removed=tuple(one for name, one in before.items() if name not in after),
+            added=tuple(objective for name, objective in after.items() if name not in before),
+            changed=tuple(objective for name, objective in after.items() if before.get(name, objective) != objective),
+            removed=tuple(objective for name, objective in before.items() if name not in after),
         )
         if not dry_run and old != objectives:
-            await self._records.put(_ONE, Applied(objectives=objectives), expected=kept.revision if kept else ABSENT)
+            await self._records.put(
+                _RECORD_NAME, Applied(objectives=objectives), expected=record.revision if record else ABSENT
+            )
             text = f"Applied a file with {counted(len(objectives), 'objective')}"
             await events.record(self._meta, RecordEvent(kind="slo.applied", text=text, by=by), deadline=deadline)
         return difference

@@ -1,6 +1,6 @@
-"""Moves what a node counts from its meter to its spool, and from there to control.
+"""Moves a node's SLO counts from its meter to its spool, and from there to the control group.
 
-Invariant: what was counted before the last tick is on the disk. Only time in which all was well is not worth a write.
+Invariant: everything counted before the last tick is on disk, except time in which all objectives were met.
 """
 
 from __future__ import annotations
@@ -28,11 +28,13 @@ from dwd.runtime.worker import Progress
 
 TICK_SECONDS = 2.0
 SAMPLE_SECONDS_MAX = 10
-"""A sample speaks for the time since the last one, but no further back. Longer pauses are time without data."""
+"""A sample covers the time since the previous one, up to this limit. The rest counts as time without data."""
 BURNING_SECONDS = 5.0
 BUSY_SECONDS = 60.0
 QUIET_SECONDS = 3_600.0
-"""A batch is sealed after so long: if it misses a target, if it holds requests, and if it holds only good time."""
+"""The ages at which a batch is sealed: BURNING if it misses a target, BUSY if it has requests, and QUIET if it has only
+good time.
+"""
 BURNING_BATCHES_PER_SECOND = 20
 """The nodes of a large cluster wait longer, so that together they send no more than this."""
 CELLS_MAX = 250
@@ -40,7 +42,7 @@ CELLS_MAX = 250
 
 class Sampler(Protocol):
     def __call__(self, objective: Objective, /) -> Sample | None:
-        """Tells how an objective of time stands. None means that this node cannot say."""
+        """Samples a time-based objective, or returns None if this node has no data for it."""
         ...
 
 
@@ -109,7 +111,7 @@ class Collector:
             await self._spool.save(self._batch.cells())
 
     def _gather(self, node: str, *, sampling: bool = True) -> bool:
-        """Returns whether anything came that a crash must not lose."""
+        """Adds new counts and samples to the batch, and returns whether any of them must survive a crash."""
         now, ticked_at = self._clock.unix_ms() // 1000, self._clock.monotonic()
         # The length is monotonic time: a wall clock that jumps must not make up seconds.
         length = min(max(1, math.ceil(ticked_at - self._ticked_at)), SAMPLE_SECONDS_MAX)
@@ -120,7 +122,7 @@ class Collector:
         windows = tuple(self._maintenance())
 
         def is_excluded(second: int) -> bool:
-            return any(one.start <= second < one.end for one in windows)
+            return any(window.start <= second < window.end for window in windows)
 
         excluded = is_excluded(now)
         counts = self.meter.take()
@@ -142,11 +144,11 @@ class Collector:
             return True
         # While earlier batches wait, control does not answer. Hurrying would only make more files.
         hurry = age >= burning_seconds(nodes) and not self._spool
-        return hurry and self._batch.burns({one.series: one.allowed for one in self.meter.objectives})
+        return hurry and self._batch.burns({objective.series: objective.allowed for objective in self.meter.objectives})
 
 
 class Sender:
-    """Worker "slo.send". `led` tells whether control has a leader."""
+    """The worker that sends spooled batches to the control group. `led` returns whether that has a leader."""
 
     name = "slo.send"
     idle_seconds = 60.0

@@ -1,4 +1,4 @@
-"""The Runbooks service: messages in, messages out; the work stands in `dwd.features.runbooks`."""
+"""Implements the Runbooks gRPC service."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ from dwd.pb.admin.v1 import runbooks_pb2_grpc
 Context = grpc.aio.ServicerContext[Any, Any]
 Rule = Callable[[Entry, Actor, Actor, Reply], Entry]
 READERS_MAX = 2
-"""So many runbooks of callers are linted or rehearsed at once: each takes a thread."""
+"""The most runbooks that are linted or dry-run at once, because each takes a thread."""
 DETAILS_BYTES_MAX = 2 * 1024 * 1024
 OWN_FILE = " (own file)"
-"""Tells approvers that a runbook only has the name of a shipped or stored one."""
+"""The suffix that warns approvers that a runbook differs from the built-in or stored one of the same name."""
 _log = structlog.get_logger("dwd.admin")
 
 
@@ -50,14 +50,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         self._context, self._runbooks = context, runbook_context(context)
         self._readers = asyncio.Semaphore(READERS_MAX)
         self._shipped: list[pb.RunbookInfo] = []
-        """They never change, and reading all of them takes longer than a page of the console may."""
+        """Caches the built-in runbooks, because parsing them all is too slow for a console page."""
         self._store = RunbookStore(self._runbooks)
         self._stored_by_source: dict[str, pb.RunbookInfo] = {}
 
     async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
         if not self._shipped:
             async with self._readers:
-                self._shipped = [info_of(await load(self._runbooks, one)) for one in shipped().values()]
+                self._shipped = [info_of(await load(self._runbooks, text)) for text in shipped().values()]
         self._stored_by_source = {
             source: self._stored_by_source.get(source) or await self._describe_stored(name, source)
             for name, source in self._store.list_known().items()
@@ -84,18 +84,18 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             name=str(peer), role=self._context.role_of(peer), person=person_behind(runbooks.meta.view, str(peer))
         )
         async with self._readers:
-            runbook, run, secrets = await self._ordered(request, actor)
+            runbook, run, secrets = await self._prepare_run(request, actor)
             rehearsal = DryRun(runbooks, self._context.regions.webhooks, actor, secrets)
             entries, failure = await rehearsal.of(runbook, run.parameters)
-        found = _run(run, None)
-        found.state, found.outcome = "failed" if failure else "done", failure
-        found.steps.extend(_steps(entries, "", detailed=True))
-        return found
+        reply = _encode_run(run, None)
+        reply.state, reply.outcome = "failed" if failure else "done", failure
+        reply.steps.extend(_encode_steps(entries, "", detailed=True))
+        return reply
 
     async def StartRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
         runbooks = self._runbooks
         await runbooks.meta.refresh_view(deadline=runbooks.deadline())  # a stored runbook may just have changed
-        runbook, run, secrets = await self._ordered(request, await runbooks.admin.identify(str(peer_of(context))))
+        runbook, run, secrets = await self._prepare_run(request, await runbooks.admin.identify(str(peer_of(context))))
         if runbook.has_scripts and not request.allow_scripts:
             message = f"{runbook.name} runs scripts on your machine"
             raise SafetyRefused("runbook.scripts", message, hint="review the scripts, then pass --allow-scripts")
@@ -103,38 +103,38 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return pb.RunbookRun(job=job_name(job), runbook=run.runbook, state="queued", started_by=run.starter.name)
 
     async def ListRunbookRuns(self, request: pb.ListRunbookRunsRequest, context: Context) -> pb.ListRunbookRunsReply:
-        found = [
-            _run(run, None if run.state else await self._row(run.job))
-            async for kept in Journal(self._runbooks).runs.each()
-            if (run := kept.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
+        runs = [
+            _encode_run(run, None if run.state else await self._find_job(run.job))
+            async for record in Journal(self._runbooks).runs.each()
+            if (run := record.value).job and request.runbook.lower() in {"", run.runbook.removesuffix(OWN_FILE)}
         ]
         if not re.fullmatch(r"[A-Za-z0-9-]*", request.runbook):
             raise no_match(f"invalid runbook name {request.runbook[:64]!r}", "specify the runbook's name, not its file")
-        return pb.ListRunbookRunsReply(runs=found[::-1])
+        return pb.ListRunbookRunsReply(runs=runs[::-1])
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
         journal, job = Journal(self._runbooks), parse_job_name(request.job)
-        row, kept = await self._row(job), await journal.runs.find(key_of(job))
-        if kept is None:
+        row, record = await self._find_job(job), await journal.runs.find(key_of(job))
+        if record is None:
             if row is None:
-                raise _no_run(job)
-            return _unrecorded(row)
-        found = _run(kept.value, row)
-        found.source = "" if request.brief else kept.value.source
-        entitled = self._context.role_of(peer_of(context)) >= kept.value.starter.role
-        entries = [replies.with_last_words(one) if entitled else one for one in await journal.entries(job)]
-        found.steps.extend(_steps(entries, found.job, detailed=entitled and not request.brief))
-        children = {job_name(one.job): one for one in self._context.jobs.live()}
-        for step in found.steps:
+                raise _build_not_found(job)
+            return _encode_unrecorded_run(row)
+        reply = _encode_run(record.value, row)
+        reply.source = "" if request.brief else record.value.source
+        entitled = self._context.role_of(peer_of(context)) >= record.value.starter.role
+        entries = [replies.with_last_words(entry) if entitled else entry for entry in await journal.entries(job)]
+        reply.steps.extend(_encode_steps(entries, reply.job, detailed=entitled and not request.brief))
+        children = {job_name(live.job): live for live in self._context.jobs.live()}
+        for step in reply.steps:
             if child := children.get(step.job):
                 step.text, step.next = child.blocker or child.step_name, f"see `dwctl job watch {step.job}`"
-        return found
+        return reply
 
     async def ApproveRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._reply(request, context, replies.APPROVAL, replies.approved), request.job)
+        return _encode_step(await self._reply(request, context, replies.APPROVAL, replies.approved), request.job)
 
     async def AnswerRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._reply(request, context, replies.ANSWER, replies.answered), request.job)
+        return _encode_step(await self._reply(request, context, replies.ANSWER, replies.answered), request.job)
 
     async def ClaimRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookScript:
         entry = await self._reply(request, context, replies.SCRIPT, replies.claimed)
@@ -147,10 +147,10 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         )
 
     async def ReportRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._reply(request, context, replies.SCRIPT, replies.reported), request.job)
+        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.reported), request.job)
 
     async def AbandonRunbookScript(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
-        return _step(await self._reply(request, context, replies.SCRIPT, replies.abandoned), request.job)
+        return _encode_step(await self._reply(request, context, replies.SCRIPT, replies.abandoned), request.job)
 
     def _resolve(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""
@@ -163,7 +163,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         description.name, description.source = name, ""
         return description
 
-    async def _ordered(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
+    async def _prepare_run(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(self._resolve(request.runbook)), self._context.clock.unix_ms()
         runbook = await load(self._runbooks, source)
         require_known_spellings(self._runbooks, runbook, {})
@@ -174,13 +174,13 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def _reply(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
         runbooks, job = self._runbooks, parse_job_name(word.job)
-        journal, row = Journal(runbooks), await self._row(job)
-        if (kept := await journal.runs.find(key_of(job))) is None:
-            raise _no_run(job)
+        journal, row = Journal(runbooks), await self._find_job(job)
+        if (record := await journal.runs.find(key_of(job))) is None:
+            raise _build_not_found(job)
         entries = await journal.entries(job)
-        paths = [one.path for one in entries if replies.wanted(one) == want]
+        paths = [step.path for step in entries if replies.wanted(step) == want]
         if not paths and want == replies.ANSWER:
-            paths = [one.path for one in entries if replies.is_handed_out(one)]
+            paths = [step.path for step in entries if replies.is_handed_out(step)]
         if row is None or row.over or (not word.step and len(paths) != 1):
             message = (
                 f"several steps are waiting; pass --step with one of: {', '.join(paths)}"
@@ -190,18 +190,18 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             raise Conflict("runbook.not_waiting", message, hint=f"see `dwctl runbook status {word.job}`")
         if rule is replies.claimed and row.state is JobState.PAUSED:
             raise Conflict("runbook.paused", f"{word.job} is paused", hint=f"run `dwctl job resume {word.job}`")
-        of_script = want == replies.SCRIPT
-        actor = await runbooks.admin.identify(str(peer_of(context)), since=row.created if of_script else None)
-        text = scrubbed(word.text, await journal.secrets(job)) if of_script else word.text
-        now, starter = runbooks.clock.unix_ms(), kept.value.starter
+        is_script = want == replies.SCRIPT
+        actor = await runbooks.admin.identify(str(peer_of(context)), since=row.created if is_script else None)
+        text = scrubbed(word.text, await journal.secrets(job)) if is_script else word.text
+        now, starter = runbooks.clock.unix_ms(), record.value.starter
         reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)
         entry = await journal.amend(
-            job, word.step or paths[0], lambda one: rule(replies.of_attempt(one, word.attempt), starter, actor, reply)
+            job, word.step or paths[0], lambda step: rule(replies.of_attempt(step, word.attempt), starter, actor, reply)
         )
         _log.info("runbook step answered", job=word.job, step=entry.path, what=want, by=actor.name, agrees=reply.agrees)
         return entry
 
-    async def _row(self, job: JobId) -> JobRow | None:
+    async def _find_job(self, job: JobId) -> JobRow | None:
         with suppress(NotFound):
             row = await self._context.jobs.get(job, deadline=self._context.deadline())
             if row.kind == JOB_KIND:
@@ -209,11 +209,11 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return None
 
 
-def _no_run(job: JobId) -> NotFound:
+def _build_not_found(job: JobId) -> NotFound:
     return NotFound("runbook.no_run", f"run {job_name(job)} not found", hint="see `dwctl runbook history`")
 
 
-def _run(run: Run, row: JobRow | None) -> pb.RunbookRun:
+def _encode_run(run: Run, row: JobRow | None) -> pb.RunbookRun:
     return pb.RunbookRun(
         job=job_name(run.job) if run.job else "",
         runbook=run.runbook,
@@ -227,10 +227,10 @@ def _run(run: Run, row: JobRow | None) -> pb.RunbookRun:
     )
 
 
-def _unrecorded(row: JobRow) -> pb.RunbookRun:
+def _encode_unrecorded_run(row: JobRow) -> pb.RunbookRun:
     return pb.RunbookRun(
         job=job_name(row.job),
-        runbook=next(one.value for one in row.arguments if one.name == "runbook"),
+        runbook=next(argument.value for argument in row.arguments if argument.name == "runbook"),
         state=row.state.name.lower(),
         over=row.over,
         outcome=row.error or row.result,
@@ -239,17 +239,17 @@ def _unrecorded(row: JobRow) -> pb.RunbookRun:
     )
 
 
-def _steps(entries: Iterable[Entry], job: str, *, detailed: bool) -> Iterator[pb.RunbookStep]:
+def _encode_steps(entries: Iterable[Entry], job: str, *, detailed: bool) -> Iterator[pb.RunbookStep]:
     room = DETAILS_BYTES_MAX if detailed else 0
     for entry in entries:
-        step = _step(entry, job)
+        step = _encode_step(entry, job)
         if room > 0:
             step.input_json, step.output_json = json.dumps(entry.input), json.dumps(entry.output)
             room -= step.ByteSize()
         yield step
 
 
-def _step(entry: Entry, job: str) -> pb.RunbookStep:
+def _encode_step(entry: Entry, job: str) -> pb.RunbookStep:
     move = replies.next_move(entry, job)
     return pb.RunbookStep(
         step=entry.path,
@@ -263,8 +263,10 @@ def _step(entry: Entry, job: str) -> pb.RunbookStep:
         error=entry.error,
         earlier=entry.earlier,
         replies=[
-            pb.RunbookReply(by=one.by, person=one.person, unix_ms=one.unix_ms, agrees=one.agrees, text=one.text)
-            for one in entry.replies
+            pb.RunbookReply(
+                by=reply.by, person=reply.person, unix_ms=reply.unix_ms, agrees=reply.agrees, text=reply.text
+            )
+            for reply in entry.replies
         ],
         job=job_name(entry.job) if entry.job else "",
         wants=replies.wanted(entry) if move and not replies.is_handed_out(entry) else "",

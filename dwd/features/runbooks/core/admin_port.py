@@ -1,4 +1,4 @@
-"""The admin API as a job sees it that acts for a person."""
+"""Defines the interface through which a runbook calls the admin API on an operator's behalf."""
 
 from __future__ import annotations
 
@@ -45,8 +45,9 @@ class AdminPort(Protocol):
     def verbs(self) -> Verbs: ...
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
-        """Asks control what a caller may do now. Raises PermissionDenied unless it is in force, and was admitted
-        before the stamp `since`.
+        """Reads a caller's current role from the control group.
+
+        Raises PermissionDenied if the caller is inactive, or was created after the timestamp `since`.
         """
         ...
 

@@ -44,16 +44,16 @@ FUNCTIONS = frozenset(
 @lru_cache(maxsize=256)
 def references(text: str) -> frozenset[tuple[str, str]]:
     """Returns each free variable with the field that is taken of it, if any. Raises InvalidArgument."""
-    return frozenset(_references(_parsed(text), frozenset(), 0))
+    return frozenset(_find_references(_parse(text), frozenset(), 0))
 
 
 def evaluate(text: str, variables: Mapping[str, Any]) -> Any:
     """Returns the value as JSON has it. Raises InvalidArgument."""
     try:
         values = {name: json_to_cel(value) for name, value in variables.items()}
-        return _plain(_Metered(_parsed(text), Activation(functions=_OWN), _Fuel()).evaluate(values))
+        return _to_json_value(_Metered(_parse(text), Activation(functions=_CUSTOM_FUNCTIONS), _Fuel()).evaluate(values))
     except Exception as error:  # noqa: BLE001 - the library lets through whatever Python's operators raise
-        raise _refused(f"cannot evaluate `{text[:80]}`: {_reason(error)}") from None
+        raise _build_error(f"cannot evaluate `{text[:80]}`: {_describe_error(error)}") from None
 
 
 class _Fuel:
@@ -98,7 +98,7 @@ class _Metered(Evaluator):
         value = super()._visit_tree(tree)
         if isinstance(value, CELEvalError):
             self._tank.burn(ERROR_FUEL)
-            return CELEvalError(_reason(value))
+            return CELEvalError(_describe_error(value))
         if tree.data == "unary":
             self._tank.weigh(value)
         elif tree.data == "member" and isinstance(value, str | list):
@@ -107,41 +107,43 @@ class _Metered(Evaluator):
 
 
 @lru_cache(maxsize=256)
-def _parsed(text: str) -> Any:
+def _parse(text: str) -> Any:
     if len(text) > CHARACTERS_MAX or text.count("\\") > BACKSLASHES_MAX:
-        raise _refused(f"an expression can have at most {CHARACTERS_MAX} characters and {BACKSLASHES_MAX} backslashes")
+        raise _build_error(
+            f"an expression can have at most {CHARACTERS_MAX} characters and {BACKSLASHES_MAX} backslashes"
+        )
     YIELD_HOOK.get()()
     try:
         return CELParser().parse(text)
     except CELParseError as error:
-        raise _refused(f"invalid CEL expression at character {error.column or 1}") from None
+        raise _build_error(f"invalid CEL expression at character {error.column or 1}") from None
 
 
-def _references(tree: Any, bound: frozenset[str], depth: int) -> Iterator[tuple[str, str]]:
+def _find_references(tree: Any, bound: frozenset[str], depth: int) -> Iterator[tuple[str, str]]:
     if depth > DEPTH_MAX:
-        raise _refused("the expression is nested too deeply")
+        raise _build_error("the expression is nested too deeply")
     children = [child for child in tree.children if not isinstance(child, str)]
     word = next((str(child) for child in tree.children if isinstance(child, str)), "")
     if tree.data in {"dot_ident", "dot_ident_arg", "member_object"}:
-        raise _refused("packages and messages are not supported in expressions")
-    if name := _name(children[0] if tree.data == "member_dot" else tree):
+        raise _build_error("packages and messages are not supported in expressions")
+    if name := _get_identifier(children[0] if tree.data == "member_dot" else tree):
         if name not in bound:
             yield name, word if tree.data == "member_dot" else ""
     elif tree.data == "member_dot_arg" and word in MACROS:
         arguments = children[1].children if children[1:] else []
-        if len(arguments) != 2 or not _name(arguments[0]):
-            raise _refused(f"{word} takes a name and an expression")
-        yield from _references(children[0], bound, depth + 1)
-        yield from _references(arguments[1], bound | {_name(arguments[0])}, depth + 1)
+        if len(arguments) != 2 or not _get_identifier(arguments[0]):
+            raise _build_error(f"{word} takes a name and an expression")
+        yield from _find_references(children[0], bound, depth + 1)
+        yield from _find_references(arguments[1], bound | {_get_identifier(arguments[0])}, depth + 1)
     elif tree.data in {"member_dot_arg", "ident_arg"} and word not in FUNCTIONS:
-        raise _refused(f"unknown function {word}")
+        raise _build_error(f"unknown function {word}")
     else:
         for child in children:
-            yield from _references(child, bound, depth + 1)
+            yield from _find_references(child, bound, depth + 1)
 
 
-def _name(tree: Any) -> str:
-    """Returns the name that a tree consists of; it is empty for any other tree."""
+def _get_identifier(tree: Any) -> str:
+    """Returns the identifier if the tree consists of just one, and "" otherwise."""
     while not isinstance(tree, str) and len(tree.children) == 1 and tree.data != "list_lit":
         if tree.data == "ident":
             return str(tree.children[0])
@@ -149,15 +151,15 @@ def _name(tree: Any) -> str:
     return ""
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     if value is None:
         return None
     if isinstance(value, bool | celtypes.BoolType):
         return bool(value)
     if isinstance(value, list):
-        return [_plain(item) for item in value]
+        return [_to_json_value(item) for item in value]
     if isinstance(value, dict):
-        return {str(key): _plain(item) for key, item in value.items()}
+        return {str(key): _to_json_value(item) for key, item in value.items()}
     if isinstance(value, str):
         return value.encode().decode()
     if isinstance(value, int | float):
@@ -165,20 +167,20 @@ def _plain(value: Any) -> Any:
     raise TypeError("the result cannot be represented in JSON")
 
 
-def _of_numbers(operation: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+def _restrict_to_numbers(operation: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
     def apply(left: Any, right: Any) -> Any:
-        if not all(isinstance(one, int | float | CELEvalError) for one in (left, right)):
+        if not all(isinstance(operand, int | float | CELEvalError) for operand in (left, right)):
             raise TypeError("no such overload")
         return operation(left, right)
 
     return apply
 
 
-def _with_null(name: str, of_null: Callable[[Any, Any], bool]) -> Callable[[Any, Any], Any]:
+def _allow_null(name: str, of_null: Callable[[Any, Any], bool]) -> Callable[[Any, Any], Any]:
     """Lets any value be compared with null, as the specification does."""
 
     def apply(left: Any, right: Any) -> Any:
-        if (left is None or right is None) and not any(isinstance(one, CELEvalError) for one in (left, right)):
+        if (left is None or right is None) and not any(isinstance(side, CELEvalError) for side in (left, right)):
             return of_null(left, right)
         return base_functions[name](left, right)
 
@@ -194,19 +196,19 @@ def _matches(text: str, pattern: str) -> Any:
     return celtypes.BoolType(re2.search(str(pattern), str(text), options) is not None)
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return str(error.args[0] if error.args else type(error).__name__)[:160]
 
 
-def _refused(message: str) -> InvalidArgument:
+def _build_error(message: str) -> InvalidArgument:
     return InvalidArgument("runbook.expression", message)
 
 
-_OWN: dict[str, Any] = {
-    "_==_": _with_null("_==_", operator.is_),
-    "_!=_": _with_null("_!=_", operator.is_not),
-    "_*_": _of_numbers(operator.mul),
-    "_%_": _of_numbers(operator.mod),
+_CUSTOM_FUNCTIONS: dict[str, Any] = {
+    "_==_": _allow_null("_==_", operator.is_),
+    "_!=_": _allow_null("_!=_", operator.is_not),
+    "_*_": _restrict_to_numbers(operator.mul),
+    "_%_": _restrict_to_numbers(operator.mod),
     "matches": _matches,
     "human_bytes": lambda count: celtypes.StringType(format_bytes(int(count))),
 }

@@ -1,5 +1,7 @@
-"""Reads YAML into values that know their lines. It works on the parser's events, so that no tag makes an object and
-nothing is built before its size is known. Only `true`, `false` and plain integers are not texts: `no` is a region.
+"""Parses YAML into values with line numbers.
+
+It uses parser events, so tags cannot create objects and nothing is built before its size is known. Only `true`, `false`
+and plain integers are not strings, because `no` may be a region's name.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ WEIGHT_MAX = 4 * SOURCE_BYTES_MAX
 """Bounds the document with its aliases written out."""
 NODE_WEIGHT = 8
 DEPTH_MAX = 24
-_STEERS = "control characters are not allowed"
+_CONTROL_CHARACTER_ERROR = "control characters are not allowed"
 
 
 @frozen
@@ -40,14 +42,14 @@ def flaw(line: int, message: str) -> InvalidArgument:
 
 
 def read_document(source: str) -> Node:
-    """Raises InvalidArgument with the field `line`."""
+    """Parses a single YAML document. Raises InvalidArgument with the field `line`."""
     import yaml  # noqa: PLC0415 - a node that runs no runbook never loads it
 
     if len(source.encode()) > SOURCE_BYTES_MAX:
         raise flaw(1, f"a runbook can be at most {SOURCE_BYTES_MAX} bytes long")
     for line, text in enumerate(source.split("\n"), 1):
         if has_controls(text.removesuffix("\r")):
-            raise flaw(line, _STEERS)
+            raise flaw(line, _CONTROL_CHARACTER_ERROR)
     try:
         wanted = yaml.NodeEvent | yaml.CollectionEndEvent
         events = (event for event in yaml.parse(source, yaml.SafeLoader) if isinstance(event, wanted))
@@ -78,28 +80,31 @@ def _nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -
         anchors[event.anchor] = None
         if kind == "ScalarEvent":
             if has_controls(event.value):
-                raise flaw(line, _STEERS)
-            value = event.value if event.style else _scalar(event.value)
+                raise flaw(line, _CONTROL_CHARACTER_ERROR)
+            value = event.value if event.style else _parse_scalar(event.value)
             node = Node(value=value, line=line, weight=NODE_WEIGHT + len(event.value.encode()))
         else:
-            node = _collection(list(_nodes(events, anchors, depth + 1)), line, keyed=kind == "MappingStartEvent")
+            node = _build_collection(list(_nodes(events, anchors, depth + 1)), line, keyed=kind == "MappingStartEvent")
         anchors[event.anchor] = node
         yield node
 
 
-def _scalar(text: str) -> Any:
+def _parse_scalar(text: str) -> Any:
     return int(text) if re.fullmatch(r"0|-?[1-9][0-9]{0,17}", text) else {"true": True, "false": False}.get(text, text)
 
 
-def _collection(parts: list[Node], line: int, *, keyed: bool) -> Node:
-    weight, height = NODE_WEIGHT + sum(one.weight for one in parts), 1 + max((one.height for one in parts), default=0)
+def _build_collection(parts: list[Node], line: int, *, keyed: bool) -> Node:
+    weight, height = (
+        NODE_WEIGHT + sum(part.weight for part in parts),
+        1 + max((part.height for part in parts), default=0),
+    )
     if weight > WEIGHT_MAX or height > DEPTH_MAX:
         raise flaw(line, "the document is too large after expanding its aliases")
-    found: dict[str, Node] = {}
+    mapping: dict[str, Node] = {}
     for key, node in zip(parts[::2], parts[1::2], strict=True) if keyed else ():
         if not isinstance(key.value, str):
             raise flaw(key.line, "a key must be a string; quote expressions inside { }")
-        if key.value in found:
+        if key.value in mapping:
             raise flaw(key.line, f"duplicate key {key.value[:64]}")
-        found[key.value] = Node(value=node.value, line=key.line)
-    return Node(value=found if keyed else parts, line=line, weight=weight, height=height)
+        mapping[key.value] = Node(value=node.value, line=key.line)
+    return Node(value=mapping if keyed else parts, line=line, weight=weight, height=height)

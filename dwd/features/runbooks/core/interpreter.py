@@ -35,7 +35,7 @@ TEXT_BYTES_MAX = 4 * 1024
 ERROR_BYTES_MAX = 500
 OUTPUT_BYTES_MAX = 24 * 1024
 PATIENCE_MS = {Action.APPROVE: 86_400_000, Action.ASK: 86_400_000, Action.RUN: 3_600_000}
-"""How long steps wait for people where the runbook does not say."""
+"""The default timeouts of steps that wait for a person."""
 
 
 class Mode(Enum):
@@ -46,7 +46,7 @@ class Mode(Enum):
 
 @frozen
 class Task:
-    """A step at one place of a run, with its input filled in. One that has a `verdict` is only to be recorded."""
+    """One instance of a step, with its input evaluated. If `verdict` is set, it is recorded without running."""
 
     path: str
     step: Step
@@ -58,7 +58,7 @@ class Task:
     verdict: State | None = None
     error: str = ""
     stop: bool = False
-    """It has begun, and the run was cancelled."""
+    """True if the step has started and the run was then cancelled."""
 
     def entry(self, number: int, now_ms: int) -> Entry:
         """Returns the first record of the step."""
@@ -84,8 +84,9 @@ class Task:
         return {name: as_text(value) for name, value in self.input.items() if value is not None and value != ""}
 
     def judged(self, entry: Entry, result: Any) -> Entry:
-        """Returns the record of the step once its verb has answered. What was done stays done, whatever is wrong with
-        `say` and `keep`: else it would be tried again, and never undone.
+        """Returns the step's record after applying `expect`, `keep` and `say` to its result.
+
+        A completed action stays done even if `say` or `keep` fails. Otherwise it would be retried, and never undone.
         """
         step, variables = self.step, {**self.variables, "result": result}
         entry = replace(entry, state=State.DONE, error="")
@@ -106,7 +107,7 @@ class Task:
 
 @frozen
 class Turn:
-    """What may be worked on now, side by side. Without tasks the run is over."""
+    """The tasks that can now run concurrently. If there are none, the run has ended."""
 
     tasks: tuple[Task, ...]
     failure: str = ""
@@ -127,7 +128,7 @@ class Interpreter:
 
     def __init__(self, runbook: Runbook, parameters: Mapping[str, Any], *, run: str, by: str) -> None:
         self._runbook = runbook
-        self._room = PLACES_MAX // max(1, _looped(runbook.steps))
+        self._room = PLACES_MAX // max(1, _count_looped_steps(runbook.steps))
         self._variables = {"params": parameters, "run": {"id": run, "by": by}}
         self._prepared: dict[str, Task] = {}
 
@@ -142,14 +143,14 @@ class Interpreter:
             if trouble is None:
                 return Turn(tasks=tuple(back.tasks), failure=failure)
             troubles.append(trouble)
-        unknown = [f"{one.path}: {one.error}" for one in entries.values() if one.state is State.ABANDONED]
+        unknown = [f"{entry.path}: {entry.error}" for entry in entries.values() if entry.state is State.ABANDONED]
         return Turn(
             tasks=(), failure=failure, undone=troubles.count(""), not_undone=(*unknown, *filter(None, troubles))
         )
 
 
 class _Walk:
-    """One pass. Its methods return None while their steps are not over, else why they failed, or an empty text.
+    """One pass over the steps. Methods return None while unfinished, "" on success, and otherwise the failure.
 
     `room` is how many items a loop at that place may have.
     """
@@ -163,7 +164,7 @@ class _Walk:
     def sequence(self, steps: tuple[Step, ...], indices: str, variables: Variables, room: int) -> str | None:
         first = ""
         for step in steps:
-            outcome = self._step(step, indices, variables, room)
+            outcome = self._visit_step(step, indices, variables, room)
             if self._halts(outcome):
                 return outcome
             first = first or outcome or ""
@@ -172,32 +173,32 @@ class _Walk:
     def _halts(self, outcome: str | None) -> bool:
         return outcome is None or (bool(outcome) and self._mode is not Mode.REHEARSE)
 
-    def _step(self, step: Step, indices: str, variables: Variables, room: int) -> str | None:
-        task = self._task(step, indices, variables, room)
+    def _visit_step(self, step: Step, indices: str, variables: Variables, room: int) -> str | None:
+        task = self._prepare_task(step, indices, variables, room)
         if task.items:
-            return self._loop(task, indices, room // len(task.items))
+            return self._visit_loop(task, indices, room // len(task.items))
         if task.verdict or not step.children:
-            outcome = self._leaf(task, indices, variables, room)
+            outcome = self._visit_leaf(task, indices, variables, room)
         elif step.action is Action.STEPS:
             outcome = self.sequence(step.children, indices, variables, room)
         else:
-            outcomes = [self._step(child, indices, variables, room) for child in step.children]
+            outcomes = [self._visit_step(child, indices, variables, room) for child in step.children]
             outcome = None if None in outcomes else next(filter(None, outcomes), "")
         handlers = step.on_failure if outcome and self._mode is not Mode.REHEARSE else ()
         if self.sequence(handlers, indices, {**variables, "error": outcome}, room) is None:
             return None
         return "" if outcome and step.optional else outcome
 
-    def _loop(self, task: Task, indices: str, room: int) -> str | None:
+    def _visit_loop(self, task: Task, indices: str, room: int) -> str | None:
         body, first = replace(task.step, for_each=""), ""
         for index, item in enumerate(task.items):
-            outcome = self._step(body, f"{indices}.{index}", {**_copy(task.variables), "item": item}, room)
+            outcome = self._visit_step(body, f"{indices}.{index}", {**_copy(task.variables), "item": item}, room)
             if self._halts(outcome):
                 return outcome
             first = first or outcome or ""
         return first
 
-    def _leaf(self, task: Task, indices: str, variables: Variables, room: int) -> str | None:
+    def _visit_leaf(self, task: Task, indices: str, variables: Variables, room: int) -> str | None:
         entry, step = self._entries.get(task.path), task.step
         if entry is None or entry.state in OPEN:
             if entry is not None or self._mode is not Mode.CANCEL:
@@ -212,15 +213,15 @@ class _Walk:
             elif step.undo:
                 self.undoable.append((step, indices, _copy(variables), room))
         elif self._mode is Mode.REHEARSE and entry.state is not State.SKIPPED:
-            variables["steps"].update(dict.fromkeys(_ids(step), UNKNOWN))
+            variables["steps"].update(dict.fromkeys(_list_ids(step), UNKNOWN))
         return f"{task.path}: {entry.error}" if entry.state is State.FAILED else ""
 
-    def _task(self, step: Step, indices: str, variables: Variables, room: int) -> Task:
+    def _prepare_task(self, step: Step, indices: str, variables: Variables, room: int) -> Task:
         path = step.id + indices
         if path not in self._prepared:
-            task = Task(path=path, step=step, variables=_copy(variables), title=_title(step, variables))
+            task = Task(path=path, step=step, variables=_copy(variables), title=_render_title(step, variables))
             try:
-                task = _with_items(task, room) if step.for_each else _with_input(task)
+                task = _evaluate_items(task, room) if step.for_each else _evaluate_input(task)
             except InvalidArgument as error:
                 verdict = State.UNSURE if isinstance(error, Unforeseen) else State.FAILED
                 task = replace(task, verdict=verdict, error=error.message)
@@ -228,21 +229,21 @@ class _Walk:
         return self._prepared[path]
 
 
-def _title(step: Step, variables: Variables) -> str:
+def _render_title(step: Step, variables: Variables) -> str:
     try:
         return clipped(for_people(step.title, variables), TITLE_BYTES_MAX) if not step.for_each else ""
     except InvalidArgument:
         return ""
 
 
-def _with_items(task: Task, room: int) -> Task:
+def _evaluate_items(task: Task, room: int) -> Task:
     items, most = value_of(task.step.for_each, task.variables), min(ITEMS_MAX, room)
     if not isinstance(items, list) or len(items) > most:
         raise InvalidArgument("runbook.for_each", f"for_each must be a list of at most {most} items in this step")
     return replace(task, items=tuple(items), verdict=None if items else State.SKIPPED)
 
 
-def _with_input(task: Task) -> Task:
+def _evaluate_input(task: Task) -> Task:
     step, variables = task.step, task.variables
     if step.condition and not holds(step.condition, variables):
         return replace(task, verdict=State.SKIPPED)
@@ -261,10 +262,13 @@ def _copy(variables: Variables) -> dict[str, Any]:
     return {**variables, "steps": dict(variables["steps"])}
 
 
-def _ids(step: Step) -> list[str]:
-    return [step.id, *(name for child in (*step.children, *step.on_failure, *step.undo) for name in _ids(child))]
+def _list_ids(step: Step) -> list[str]:
+    return [step.id, *(name for child in (*step.children, *step.on_failure, *step.undo) for name in _list_ids(child))]
 
 
-def _looped(steps: tuple[Step, ...]) -> int:
+def _count_looped_steps(steps: tuple[Step, ...]) -> int:
     """Counts the steps that stand in any loop."""
-    return sum(len(_ids(one)) if one.for_each else _looped(one.children + one.on_failure + one.undo) for one in steps)
+    return sum(
+        len(_list_ids(step)) if step.for_each else _count_looped_steps(step.children + step.on_failure + step.undo)
+        for step in steps
+    )

@@ -49,7 +49,7 @@ _FIELDS: Mapping[Action, tuple[str, ...]] = {
 }
 Fields = Mapping[str, Node]
 Names = frozenset[str]
-"""What expressions may name at some place, such as "item" and "steps.drain". "result." is only the whole."""
+"""The names in scope for an expression, such as "item" and "steps.drain". "result." means the whole result."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
@@ -72,7 +72,7 @@ def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
 
 
 def parse(source: str, verbs: Verbs) -> Runbook:
-    """Raises InvalidArgument with the first problem."""
+    """Parses a runbook. Raises InvalidArgument with its first problem."""
     runbook, problems = lint(source, verbs)
     if runbook is None:
         message = f"line {problems[0].line}: {problems[0].message}"
@@ -81,7 +81,7 @@ def parse(source: str, verbs: Verbs) -> Runbook:
 
 
 class _Reader:
-    """Goes on after a problem with a harmless value, so that one pass finds them all."""
+    """Parses a runbook. It continues after a problem with a harmless default, so one pass finds all problems."""
 
     def __init__(self, verbs: Verbs) -> None:
         self.problems: set[Problem] = set()
@@ -92,14 +92,14 @@ class _Reader:
         self._new_spellings: set[int] = set()
 
     def runbook(self, root: Node) -> Runbook:
-        fields = self._fields(root, ("name", "summary", "description", "parameters", "steps"))
+        fields = self._parse_fields(root, ("name", "summary", "description", "parameters", "steps"))
         name = self._get(fields, "name", "")
         if not re.fullmatch(r"[a-z][a-z0-9-]{0,47}", name):
             self._note(fields.get("name", root), "a runbook needs a name of lowercase letters, digits and dashes")
-        parameters = tuple(self._parameter(*pair) for pair in self._get(fields, "parameters", {}).items())
-        self._secrets = {f"params.{one.name}" for one in parameters if one.secret}
-        names = frozenset({"run.id", "run.by", *(f"params.{one.name}" for one in parameters)})
-        steps, _ = self._steps(fields, "steps", names, undoing=False)
+        parameters = tuple(self._parse_parameter(*pair) for pair in self._get(fields, "parameters", {}).items())
+        self._secrets = {f"params.{parameter.name}" for parameter in parameters if parameter.secret}
+        names = frozenset({"run.id", "run.by", *(f"params.{parameter.name}" for parameter in parameters)})
+        steps, _ = self._parse_steps(fields, "steps", names, undoing=False)
         if "steps" not in fields or len(self._ids) > STEPS_MAX:
             self._note(root, f"a runbook must have 1 to {STEPS_MAX} steps")
         return Runbook(
@@ -112,9 +112,9 @@ class _Reader:
             new_spellings=tuple(sorted(self._new_spellings)),
         )
 
-    def _parameter(self, name: str, node: Node) -> Parameter:
-        fields = self._fields(node, ("type", "description", "required", "secret", "default"))
-        kind, secret = self._choice(fields, "type", "string", TYPES), self._flag(fields, "secret")
+    def _parse_parameter(self, name: str, node: Node) -> Parameter:
+        fields = self._parse_fields(node, ("type", "description", "required", "secret", "default"))
+        kind, secret = self._parse_choice(fields, "type", "string", TYPES), self._parse_flag(fields, "secret")
         if not _WORD.fullmatch(name) or name in RESERVED:
             self._note(
                 node,
@@ -131,28 +131,28 @@ class _Reader:
             name=name,
             type=kind,
             description=self._get(fields, "description", ""),
-            required=self._flag(fields, "required"),
+            required=self._parse_flag(fields, "required"),
             secret=secret,
             default=Node(value=self._get(fields, "default", TYPES.get(kind, str)()), line=node.line).plain(),
         )
 
-    def _steps(self, fields: Fields, key: str, names: Names, *, undoing: bool) -> tuple[tuple[Step, ...], Names]:
-        """Returns the steps, and what may be named after them."""
+    def _parse_steps(self, fields: Fields, key: str, names: Names, *, undoing: bool) -> tuple[tuple[Step, ...], Names]:
+        """Returns the steps, and the names that are in scope after them."""
         steps, after = [], names
         if key in fields and fields[key].value == []:
             self._note(fields[key], f"{key} needs at least one step")
         for node in self._get(fields, key, []):
-            actions = [one for one in Action if isinstance(node.value, dict) and one in node.value]
+            actions = [action for action in Action if isinstance(node.value, dict) and action in node.value]
             if len(actions) != 1:
                 self._note(node, f"a step must have exactly one of: {', '.join(Action)}")
                 continue
-            step, more = self._step(node, actions[0], names if key == "parallel" else after, undoing=undoing)
+            step, more = self._parse_step(node, actions[0], names if key == "parallel" else after, undoing=undoing)
             steps.append(step)
             after |= more
         return tuple(steps), after
 
-    def _step(self, node: Node, action: Action, outer: Names, *, undoing: bool) -> tuple[Step, Names]:
-        fields = self._fields(node, (action, *_COMMON, *_FIELDS[action]))
+    def _parse_step(self, node: Node, action: Action, outer: Names, *, undoing: bool) -> tuple[Step, Names]:
+        fields = self._parse_fields(node, (action, *_COMMON, *_FIELDS[action]))
         name = self._get(fields, "id", f"{action}_{len(self._ids) + 1}")
         if not _WORD.fullmatch(name) or name in self._ids:
             self._note(fields.get("id", node), "an id must be unique and consist of lowercase letters, digits and _")
@@ -164,56 +164,56 @@ class _Reader:
             id=name,
             action=action,
             title=self._text(fields, "title", names),
-            condition=self._expression(fields, "if", names),
-            for_each=self._expression(fields, "for_each", outer),
-            optional=self._flag(fields, "optional"),
+            condition=self._parse_expression(fields, "if", names),
+            for_each=self._parse_expression(fields, "for_each", outer),
+            optional=self._parse_flag(fields, "optional"),
         )
         if action in {Action.STEPS, Action.PARALLEL}:
-            children, after = self._steps(fields, action, names, undoing=undoing)
+            children, after = self._parse_steps(fields, action, names, undoing=undoing)
             step = replace(step, children=children)
         else:
-            step, after = self._leaf(step, fields, names), names | {f"steps.{name}"}
-        on_failure, _ = self._steps(fields, "on_failure", names | {"error"}, undoing=undoing)
-        undo, _ = self._steps(fields, "undo", after, undoing=True)
+            step, after = self._parse_leaf(step, fields, names), names | {f"steps.{name}"}
+        on_failure, _ = self._parse_steps(fields, "on_failure", names | {"error"}, undoing=undoing)
+        undo, _ = self._parse_steps(fields, "undo", after, undoing=True)
         return replace(step, on_failure=on_failure, undo=undo), outer if step.for_each else after
 
-    def _leaf(self, step: Step, fields: Fields, names: Names) -> Step:
-        retry = self._fields(fields["retry"], ("attempts", "pause")) if "retry" in fields else {}
+    def _parse_leaf(self, step: Step, fields: Fields, names: Names) -> Step:
+        retry = self._parse_fields(fields["retry"], ("attempts", "pause")) if "retry" in fields else {}
         attempts = self._get(retry, "attempts", 3 if "retry" in fields else 1)
         if not 1 <= attempts <= ATTEMPTS_MAX:
             self._note(retry["attempts"], f"attempts must be between 1 and {ATTEMPTS_MAX}")
         subject = "" if step.action is Action.WAIT else self._get(fields, step.action, "")
         method = self._verbs.methods.get(subject)
-        answered = names | ({f"result.{one}" for one in ("", *method.answers)} if method else {"result"})
+        result_names = names | ({f"result.{field}" for field in ("", *method.answers)} if method else {"result"})
         step = replace(
             step,
             subject=subject,
-            expect=self._expression(fields, "expect", answered),
-            keep=self._expression(fields, "keep", answered),
-            say=self._text(fields, "say", answered),
-            force=self._flag(fields, "force"),
-            idempotent=self._flag(fields, "idempotent"),
+            expect=self._parse_expression(fields, "expect", result_names),
+            keep=self._parse_expression(fields, "keep", result_names),
+            say=self._text(fields, "say", result_names),
+            force=self._parse_flag(fields, "force"),
+            idempotent=self._parse_flag(fields, "idempotent"),
             attempts=attempts,
-            pause_ms=self._duration(retry, "pause") or 1_000,
-            timeout_ms=self._duration(fields, "wait" if step.action is Action.WAIT else "timeout"),
+            pause_ms=self._parse_duration(retry, "pause") or 1_000,
+            timeout_ms=self._parse_duration(fields, "wait" if step.action is Action.WAIT else "timeout"),
         )
         if step.action in {Action.DO, Action.CHECK}:
-            self._call(step, fields, names)
+            self._check_call(step, fields, names)
         elif step.action is Action.RUN:
-            self._script(step, fields, names)
+            self._check_script(step, fields, names)
         elif step.action is not Action.WAIT:
-            return replace(step, given=self._address(step.action, fields, names))
+            return replace(step, given=self._parse_prompt(step.action, fields, names))
         return replace(step, given={key: node.plain() for key, node in self._get(fields, "with", {}).items()})
 
-    def _call(self, step: Step, fields: Fields, names: Names) -> None:
-        verb, at = step.subject, fields[step.action]
+    def _check_call(self, step: Step, fields: Fields, names: Names) -> None:
+        verb, verb_node = step.subject, fields[step.action]
         method = self._verbs.methods.get(verb)
         if verb == JOB_KIND:
-            self._note(at, "a runbook cannot start another runbook")
+            self._note(verb_node, "a runbook cannot start another runbook")
         elif method is None and verb not in self._verbs.jobs:
-            self._unknown(at, "job or method", verb, {*self._verbs.jobs, *self._verbs.methods})
+            self._unknown(verb_node, "job or method", verb, {*self._verbs.jobs, *self._verbs.methods})
         elif step.action is Action.CHECK and not (method and method.reads):
-            self._note(at, f"{verb} is not read-only: use `do`")
+            self._note(verb_node, f"{verb} is not read-only: use `do`")
         elif method and step.force:
             self._note(fields["force"], "force applies only to jobs; put the fields of a method in `with`")
         for key, node in self._get(fields, "with", {}).items():
@@ -229,7 +229,7 @@ class _Reader:
                     self._note(node, error.message)
             self._templates(node, names, takes_secret=secret)
 
-    def _script(self, step: Step, fields: Fields, names: Names) -> None:
+    def _check_script(self, step: Step, fields: Fields, names: Names) -> None:
         self._has_scripts = True
         if "${{" in step.subject:
             self._note(fields["run"], "expressions are not allowed in a script: pass values as variables in `with`")
@@ -240,8 +240,8 @@ class _Reader:
                 self._note(node, "a script variable name must consist of uppercase letters, digits and _")
             self._templates(node, names, takes_secret=True)
 
-    def _address(self, action: Action, fields: Fields, names: Names) -> dict[str, Any]:
-        """Returns the input of a step that speaks to people."""
+    def _parse_prompt(self, action: Action, fields: Fields, names: Names) -> dict[str, Any]:
+        """Returns the input of a notify, ask or approve step."""
         self._text(fields, action, names)
         if action is Action.NOTIFY:
             return {"to": self._text(fields, "to", names)}
@@ -249,7 +249,7 @@ class _Reader:
             for choice in (choices := self._get(fields, "choices", [])):
                 self._templates(choice, names)
             return {"choices": [choice.plain() for choice in choices]}
-        role = self._choice(fields, "role", "operator", roles := ("operator", "admin"))
+        role = self._parse_choice(fields, "role", "operator", roles := ("operator", "admin"))
         if role not in roles:
             self._unknown(fields["role"], "role", role, roles)
         count = fields.get("count", Node(value=1, line=0))
@@ -275,7 +275,7 @@ class _Reader:
             except InvalidArgument as error:
                 self._note(node, error.message)
 
-    def _expression(self, fields: Fields, key: str, names: Names) -> str:
+    def _parse_expression(self, fields: Fields, key: str, names: Names) -> str:
         if key not in fields:
             return ""
         node = fields[key]
@@ -299,7 +299,7 @@ class _Reader:
             elif variable not in names and f"{variable}.{field}" not in names:
                 self._unknown(node, "name", name, names)
 
-    def _duration(self, fields: Fields, key: str) -> int:
+    def _parse_duration(self, fields: Fields, key: str) -> int:
         if key not in fields:
             return 0
         text = str(fields[key].value)
@@ -311,14 +311,14 @@ class _Reader:
         self._note(fields[key], f"{key} must be a duration such as 30s, 5m, 2h or 1d")
         return 0
 
-    def _choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
-        """Returns a field as the one of `words` that it means, or as it is."""
+    def _parse_choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
+        """Returns the field's canonical spelling among `words`, or its text if none matches."""
         text = self._get(fields, key, default)
         if (word := spelled_as(text, words)) != text:
             self._new_spellings.add(fields[key].line)
         return word
 
-    def _fields(self, node: Node, known: Collection[str]) -> Fields:
+    def _parse_fields(self, node: Node, known: Collection[str]) -> Fields:
         if not isinstance(node.value, dict):
             self._note(node, f"expected a mapping; allowed keys: {', '.join(known)}")
             return {}
@@ -338,7 +338,7 @@ class _Reader:
         self._note(fields[key], f"{key} must be {_SHAPES[type(default)]}")
         return default
 
-    def _flag(self, fields: Fields, key: str) -> bool:
+    def _parse_flag(self, fields: Fields, key: str) -> bool:
         return bool(self._get(fields, key, default=False))
 
     def _unknown(self, node: Node, what: str, word: str, known: Collection[str]) -> None:

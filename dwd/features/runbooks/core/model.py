@@ -1,4 +1,4 @@
-"""A runbook as values, and what is recorded of its steps."""
+"""Defines parsed runbooks and the records of their steps."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class State(StrEnum):
     RUNNING = "running"
     WAITING = "waiting"
     DOUBTFUL = "doubtful"
-    """Nobody knows whether it took effect, and a person has to say."""
+    """It is unknown whether the step took effect, so an operator must decide."""
     RETRYING = "retrying"
     DONE = "done"
     SKIPPED = "skipped"
@@ -95,7 +95,7 @@ class State(StrEnum):
     ABANDONED = "abandoned"
     """The run was cancelled while nobody knew whether the step took effect."""
     PLANNED = "planned"
-    """A dry run found nothing against it."""
+    """A dry run found no problem with the step."""
     UNSURE = "unsure"
     """A dry run cannot judge it."""
 
@@ -105,7 +105,7 @@ OPEN = frozenset({State.RUNNING, State.WAITING, State.DOUBTFUL, State.RETRYING})
 
 @frozen
 class Reply:
-    """What somebody said to a step. `by` is the operator or token, `person` the operator behind it."""
+    """A response to a waiting step. `by` is the operator or token, and `person` the operator behind it."""
 
     by: str
     person: str
@@ -133,16 +133,16 @@ class Entry:
     text: str = ""
     error: str = ""
     earlier: tuple[str, ...] = ()
-    """Why each attempt before this one was not the last."""
+    """The reason why each earlier attempt was retried."""
     replies: tuple[Reply, ...] = ()
     job: JobId | None = None
     joined: bool = False
-    """The job was live already, so it is not this run's to cancel."""
+    """The job was already running, so this run must not cancel it."""
     claimed: bool = False
-    """The script was handed out."""
+    """A dwctl process has claimed the script to run it."""
 
 
 def clipped(text: str, bytes_max: int) -> str:
-    """Returns a text that fits a record, without characters that would steer a terminal."""
+    """Truncates text to fit a record, and escapes terminal control characters."""
     safe = visible_lines(text.strip()[: bytes_max + 1]).encode()
     return safe.decode() if len(safe) <= bytes_max else safe[:bytes_max].decode(errors="ignore") + "..."

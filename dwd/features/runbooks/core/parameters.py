@@ -21,32 +21,38 @@ def bind(
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Returns the parameters as expressions see them, and the secrets by their handles. Raises InvalidArgument."""
     see = "run `dwctl runbook show` to list the parameters"
-    if unknown := sorted({*given, *secrets} - {one.name for one in runbook.parameters}):
+    if unknown := sorted({*given, *secrets} - {parameter.name for parameter in runbook.parameters}):
         raise InvalidArgument("runbook.parameter", f"{runbook.name} has no parameter {unknown[0][:64]!r}", hint=see)
     if sum(len(text.encode()) for text in (*given.values(), *secrets.values())) > BYTES_MAX:
         raise InvalidArgument("runbook.parameter", f"the parameters of a run can total at most {BYTES_MAX} bytes")
     if any(map(has_controls, given.values())):
         raise InvalidArgument("runbook.parameter", "parameters must not contain control characters")
     values, hidden = {}, {}
-    for one in runbook.parameters:
-        right, wrong = (secrets, given) if one.secret else (given, secrets)
-        how = f"use `dwctl runbook run --secret {one.name}=FILE`" if one.secret else f"pass {one.name}=VALUE"
-        if one.name in wrong:
+    for parameter in runbook.parameters:
+        right, wrong = (secrets, given) if parameter.secret else (given, secrets)
+        how = (
+            f"use `dwctl runbook run --secret {parameter.name}=FILE`"
+            if parameter.secret
+            else f"pass {parameter.name}=VALUE"
+        )
+        if parameter.name in wrong:
             raise InvalidArgument(
-                "runbook.parameter", f"{one.name} is {'a' if one.secret else 'not a'} secret", hint=how
+                "runbook.parameter", f"{parameter.name} is {'a' if parameter.secret else 'not a'} secret", hint=how
             )
-        text = right.get(one.name)
-        if one.required and not text:
-            raise InvalidArgument("runbook.parameter", f"{runbook.name} requires {one.name}", hint=f"{how}; {see}")
-        if one.secret and text is not None and not text.strip():
-            raise InvalidArgument("runbook.parameter", f"the secret {one.name} is empty", hint=how)
-        if one.secret and text:
-            hidden[handle(f"params.{one.name}")], text = text, handle(f"params.{one.name}")
-        values[one.name] = one.default if text is None else _typed(one, text)
+        text = right.get(parameter.name)
+        if parameter.required and not text:
+            raise InvalidArgument(
+                "runbook.parameter", f"{runbook.name} requires {parameter.name}", hint=f"{how}; {see}"
+            )
+        if parameter.secret and text is not None and not text.strip():
+            raise InvalidArgument("runbook.parameter", f"the secret {parameter.name} is empty", hint=how)
+        if parameter.secret and text:
+            hidden[handle(f"params.{parameter.name}")], text = text, handle(f"params.{parameter.name}")
+        values[parameter.name] = parameter.default if text is None else _parse_value(parameter, text)
     return values, hidden
 
 
-def _typed(parameter: Parameter, text: str) -> Any:
+def _parse_value(parameter: Parameter, text: str) -> Any:
     match parameter.type:
         case "string":
             return text

@@ -21,7 +21,7 @@ _REPAIRED = "result.redundancy.blocks_degraded == 0 && result.health != 'unavail
 def update_repair_waits(steps: Sequence[Step]) -> tuple[Step, ...]:
     """Returns the steps, with 1.1's meaning of `fully_redundant` in those that wait for repair."""
     ordered = list(_flatten(steps))
-    waits = {step.id for at, step in enumerate(ordered) if _waits_for_repair(step, ordered[:at], ordered[at + 1 :])}
+    waits = {step.id for i, step in enumerate(ordered) if _waits_for_repair(step, ordered[:i], ordered[i + 1 :])}
     return tuple(_update_step(step, waits) for step in steps)
 
 

@@ -1,4 +1,4 @@
-"""Decides who may say what to a step that waits, and what follows from it."""
+"""Authorizes approvals, answers and script results for waiting steps, and applies them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.features.runbooks.core.templates import as_text
 from dwd.meta.core.control.rows import Role
 
 VERDICTS = ("done", "again", "fail")
-"""What a person says of a step that is in doubt."""
+"""The possible answers for a step whose outcome is unknown."""
 COMMENT_BYTES_MAX = 500
 APPROVAL, ANSWER, SCRIPT = "approval", "answer", "script"
 
@@ -67,7 +67,7 @@ def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     if actor.person == starter.person:
         message = f"{starter.person} started this run and cannot approve it, even with a token"
         raise PermissionDenied("runbook.four_eyes", message, hint="ask another operator to approve")
-    if reply.agrees and any(one.person == actor.person for one in entry.replies):
+    if reply.agrees and any(earlier.person == actor.person for earlier in entry.replies):
         raise Conflict(
             "runbook.approved", f"{actor.person} has already approved", hint="ask another operator to approve"
         )
@@ -75,7 +75,7 @@ def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 
 
 def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
-    """Adds an answer. That steers what is done with the starter's rights, so it takes the starter's role.
+    """Adds an answer. It requires the starter's role, because it affects what runs with the starter's rights.
 
     A script that was handed out takes an answer too: only a person can know that its dwctl has died.
     """
@@ -116,14 +116,14 @@ def abandoned(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entr
 
 
 def of_attempt(entry: Entry, attempt: int) -> Entry:
-    """Returns the step. Raises Conflict where a dwctl speaks of a script that has been handed out again since."""
+    """Returns the entry. Raises Conflict if `attempt` is stale, because the script has been restarted since."""
     if attempt not in {0, entry.tried_unix_ms}:
         raise Conflict("runbook.not_waiting", f"{entry.path} was restarted", hint="see `dwctl runbook status`")
     return entry
 
 
 def settled(entry: Entry) -> Entry | None:
-    """Returns what the replies make of a step that waits, or None while they do not suffice."""
+    """Returns the waiting step's record with its replies applied, or None if it needs more replies."""
     if not entry.replies:
         return None
     last, done = entry.replies[-1], replace(entry, state=State.DONE, error="")
@@ -137,11 +137,11 @@ def settled(entry: Entry) -> Entry | None:
     if not last.agrees:
         return failed(entry, f"{last.by} rejected the step. {last.text}")
     enough = len(entry.replies) >= entry.input["count"]
-    return replace(done, output={"by": [one.by for one in entry.replies]}) if enough else None
+    return replace(done, output={"by": [reply.by for reply in entry.replies]}) if enough else None
 
 
 def with_last_words(entry: Entry) -> Entry:
-    """Adds the end of a failed script's output to its error. The recorded error is for all roles, and for the log."""
+    """Appends a failed script's last output to its error. The stored error omits it, as all roles and logs see that."""
     if entry.action is Action.RUN and entry.error and entry.output:
         return replace(entry, error=f"{entry.error}: {entry.output['output'][-COMMENT_BYTES_MAX:]}")
     return entry

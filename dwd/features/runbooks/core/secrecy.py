@@ -49,7 +49,7 @@ def revealed(request: Mapping[str, Any], secrets: Mapping[str, str]) -> dict[str
 
 
 def scrubbed(text: str, secrets: Mapping[str, str]) -> str:
-    """Returns what a script or a method said, without the secrets that it quotes."""
+    """Masks the secrets in the output of a script or method."""
     for secret in sorted(secrets.values(), key=len, reverse=True):
         text = text.replace(secret, "***")
     return text

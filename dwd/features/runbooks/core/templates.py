@@ -20,19 +20,19 @@ class Unforeseen(InvalidArgument):
 
 
 UNKNOWN = object()
-"""Stands for such an output."""
+"""The placeholder for the output of a step that a dry run did not execute."""
 
 
 def pieces(text: str) -> list[str]:
-    """Splits a text so that its expressions stand at the odd places."""
+    """Splits a template into literals at even indexes and expressions at odd indexes."""
     first, *rest = text.split("${{")
-    found = [first]
+    parts = [first]
     for part in rest:
         expression, closed, after = part.partition("}}")
         if not closed:
             raise InvalidArgument("runbook.expression", "${{ has no closing }}")
-        found += [expression.strip(), after]
-    return found
+        parts += [expression.strip(), after]
+    return parts
 
 
 def sole_expression(text: str) -> str:
@@ -70,7 +70,7 @@ def holds(expression: str, variables: Variables) -> bool:
 
 
 def filled(value: Any, variables: Variables) -> Any:
-    """Fills all texts in a value. A text that is one expression takes the type of that."""
+    """Renders all templates in a value. A string that is a single expression takes the type of its result."""
     if isinstance(value, dict):
         value = {key: filled(item, variables) for key, item in value.items()}
     elif isinstance(value, list):
@@ -84,18 +84,18 @@ def filled(value: Any, variables: Variables) -> Any:
 
 
 def worded(text: str, variables: Variables) -> str:
-    """Fills a text. What would be far too long for any step is cut off."""
-    return _joined(pieces(text), variables)
+    """Renders a template as text, truncating each value to FILLED_BYTES_MAX characters."""
+    return _render_parts(pieces(text), variables)
 
 
 def for_people(text: str, variables: Variables) -> str:
-    """Fills a text that is shown as plain text. The author's marks for bold go, or they would seem part of a value."""
+    """Renders a template as plain text. Bold markers are removed, or they would look like part of a value."""
     parts = pieces(text)
-    parts[::2] = _BOLD.sub(lambda found: found[1] or found[2], "\0".join(parts[::2])).split("\0")  # no runbook has NUL
-    return _joined(parts, variables)
+    parts[::2] = _BOLD.sub(lambda match: match[1] or match[2], "\0".join(parts[::2])).split("\0")  # no runbook has NUL
+    return _render_parts(parts, variables)
 
 
-def _joined(parts: list[str], variables: Variables) -> str:
+def _render_parts(parts: list[str], variables: Variables) -> str:
     return "".join(
         as_text(value_of(piece, variables))[:FILLED_BYTES_MAX] if place % 2 else piece
         for place, piece in enumerate(parts)

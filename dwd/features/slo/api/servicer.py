@@ -31,8 +31,6 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class SlosServicer(slos_pb2_grpc.SlosServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
         self._reader, self._months = SloReader(context.meta, context.clock), MonthlyReports(context.meta, context.clock)
@@ -43,15 +41,15 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
 
     async def ApplyObjectives(self, request: pb.ApplyObjectivesRequest, context: Context) -> pb.ApplyObjectivesReply:
         objectives = await asyncio.to_thread(read_objectives, request.openslo)
-        found = await self._reader.catalogue.apply(objectives, by=str(peer_of(context)), dry_run=request.dry_run)
+        difference = await self._reader.catalogue.apply(objectives, by=str(peer_of(context)), dry_run=request.dry_run)
         return pb.ApplyObjectivesReply(
-            added=map(objective_message, found.added),
-            changed=map(objective_message, found.changed),
-            removed=map(objective_message, found.removed),
+            added=map(objective_message, difference.added),
+            changed=map(objective_message, difference.changed),
+            removed=map(objective_message, difference.removed),
         )
 
     async def GetSloStatus(self, request: pb.GetSloStatusRequest, context: Context) -> pb.SloStatus:
-        reader, notes = self._reader, list(self._missing_data())
+        reader, notes = self._reader, list(self._describe_missing_data())
         if request.month:
             report = await self._months.report(request.month)
             period, standings, maintenance = report.period, report.standings, report.maintenance
@@ -69,7 +67,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         gaps = [gap] if (gap := unmeasured(standings)) else []
         return pb.SloStatus(
             period=period_message(period),
-            objectives=[status_message(one, running=running) for one in standings],
+            objectives=[status_message(status, running=running) for status in standings],
             maintenance=excluded_messages(maintenance),
             notes=notes + gaps if running else gaps,
         )
@@ -78,17 +76,17 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         reader = self._reader
         if request.month:
             report = await self._months.report(request.month)
-            objective = _named(request.name, (one.objective for one in report.standings))
-            found = next(one for one in report.explanations if one.standing.objective is objective)
+            objective = _find_objective(request.name, (entry.objective for entry in report.standings))
+            explanation = next(entry for entry in report.explanations if entry.standing.objective is objective)
             period, maintenance, running = report.period, report.maintenance, report.running
         else:
             period, running = reader.rolling(), True
-            (standing,) = await reader.standings([_named(request.name, reader.catalogue.known())], period)
-            found, maintenance = await reader.explain(standing, period), reader.maintenance(period)
-        message = explanation_message(found, period, running=running)
+            (standing,) = await reader.standings([_find_objective(request.name, reader.catalogue.known())], period)
+            explanation, maintenance = await reader.explain(standing, period), reader.maintenance(period)
+        message = explanation_message(explanation, period, running=running)
         message.maintenance.extend(excluded_messages(maintenance))
-        message.notes.extend(self._missing_data() if running else ())
-        if remark := below_target([found.standing]):
+        message.notes.extend(self._describe_missing_data() if running else ())
+        if remark := below_target([explanation.standing]):
             message.notes.append(remark)
         return message
 
@@ -100,8 +98,8 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         content = await asyncio.to_thread(rendered, report, request.format or "markdown")
         return pb.SloReportFile(month=report.period.name, content=content, final=report.edition > 0)
 
-    def _missing_data(self) -> Iterator[str]:
-        """Says what the figures lack."""
+    def _describe_missing_data(self) -> Iterator[str]:
+        """Yields notes about counts that have not been collected."""
         meta = self._context.meta
         down = [row.name for row in meta.view.topology().nodes if row.liveness is Liveness.DOWN]
         if meta.version(CONTROL_GROUP) < VERSION:
@@ -115,7 +113,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             yield f"The latest counts of these nodes are missing until they are back up: {first_few(down)}."
 
 
-def _named(name: str, objectives: Iterable[Objective]) -> Objective:
+def _find_objective(name: str, objectives: Iterable[Objective]) -> Objective:
     for objective in objectives:
         if objective.name == name:
             return objective
@@ -161,23 +159,28 @@ def period_message(period: Period) -> pb.SloPeriod:
 
 
 def excluded_messages(windows: Iterable[Exclusion]) -> list[pb.ExcludedSpan]:
-    return [pb.ExcludedSpan(from_unix_ms=one.start * 1000, to_unix_ms=one.end * 1000, why=one.why) for one in windows]
+    return [
+        pb.ExcludedSpan(from_unix_ms=span.start * 1000, to_unix_ms=span.end * 1000, why=span.why) for span in windows
+    ]
 
 
 def explanation_message(found: Explanation, period: Period, *, running: bool) -> pb.ObjectiveExplanation:
-    def consumers(some: Iterable[Consumer]) -> list[pb.BudgetConsumer]:
-        return [pb.BudgetConsumer(name=one.name, bad=one.bad, share=found.share(one.bad)) for one in some]
+    def consumers(entries: Iterable[Consumer]) -> list[pb.BudgetConsumer]:
+        return [
+            pb.BudgetConsumer(name=consumer.name, bad=consumer.bad, share=found.share(consumer.bad))
+            for consumer in entries
+        ]
 
     episodes = (
         pb.BudgetEpisode(
-            from_unix_ms=one.start * 1000,
-            to_unix_ms=one.end * 1000,
-            bad=one.bad,
-            share=found.share(one.bad),
-            event=one.event,
-            event_text=one.event_text,
+            from_unix_ms=episode.start * 1000,
+            to_unix_ms=episode.end * 1000,
+            bad=episode.bad,
+            share=found.share(episode.bad),
+            event=episode.event,
+            event_text=episode.event_text,
         )
-        for one in found.episodes
+        for episode in found.episodes
     )
     return pb.ObjectiveExplanation(
         period=period_message(period),
