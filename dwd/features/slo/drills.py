@@ -1,4 +1,4 @@
-"""What drills and SLOs know of each other: a drill counts against its objectives, and stops while clients suffer."""
+"""Counts drills against their SLOs, and provides the SLO checks that stop a drill when clients are affected."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Figure(Protocol):
 async def count_drill(
     meta: MetaClient, clock: Clock, *, job: str, scenario: str, figures: Mapping[Indicator, Figure]
 ) -> None:
-    """Counts a drill once, however often it is told of. Raises what proposing raises."""
+    """Counts a drill's RTO and RPO against the objectives. It is idempotent, and raises the errors of a proposal."""
     if meta.version(CONTROL_GROUP) < VERSION:
         return
     start, cells = clock.unix_ms() // 1000 // MINUTE * MINUTE, []
@@ -46,11 +46,11 @@ async def count_drill(
 
 
 async def burning(meta: MetaClient, clock: Clock) -> list[str]:
-    """Names the objectives of requests whose budgets burn fast enough to page somebody."""
+    """Describes the request-based objectives whose budgets burn fast enough to page someone."""
     return [
-        f"the error budget of {one.objective.name} is burning"
-        for one in await SloReader(meta, clock).current()
-        if one.objective.unit is Unit.REQUESTS and {"fast", "medium"} & set(one.burning)
+        f"the error budget of {status.objective.name} is burning"
+        for status in await SloReader(meta, clock).current()
+        if status.objective.unit is Unit.REQUESTS and {"fast", "medium"} & set(status.burning)
     ]
 
 
@@ -66,14 +66,14 @@ class LatencyCheck:
         self._earlier: dict[str, TallySum] = {}
 
     async def slowed(self) -> str:
-        """Names an objective of latency that has burnt, or returns nothing."""
+        """Describes a latency objective that burns its budget too fast, or returns ""."""
         start = self._began // MINUTE * MINUTE
         mixed = (1 + int(self._began - start + TICK_SECONDS) // MINUTE) * MINUTE
         burns = list(await self._reader.burns(start, skipped=mixed))
         reported = self._began + 2 * TICK_SECONDS + burning_seconds(len(self._meta.view.topology().nodes))
         if reported < self._reader.now < start + WINDOWS[FAST.short]:
-            for one in await self._reader.burns(start):
-                earlier = self._earlier.setdefault(one.objective.series, one.since)
-                added = TallySum(total=one.since.total - earlier.total, bad=one.since.bad - earlier.bad)
-                burns.append(replace(one, since=added))
-        return breach(one for one in burns if one.objective.indicator is Indicator.LATENCY)
+            for burn in await self._reader.burns(start):
+                earlier = self._earlier.setdefault(burn.objective.series, burn.since)
+                added = TallySum(total=burn.since.total - earlier.total, bad=burn.since.bad - earlier.bad)
+                burns.append(replace(burn, since=added))
+        return breach(burn for burn in burns if burn.objective.indicator is Indicator.LATENCY)

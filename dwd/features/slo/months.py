@@ -30,7 +30,7 @@ from dwd.runtime.worker import Progress
 
 REPORTS_KEPT = 60
 GRACE_SECONDS = int(2 * QUIET_SECONDS)
-"""A month is closed so long after its end. By then every running node has sent its last counts of it."""
+"""A month is closed this long after its end. By then every running node has sent its last counts of it."""
 _KIND = "slo.report"
 
 
@@ -57,9 +57,9 @@ class MonthlyReports:
         """Returns the stored report of a month, or one made of the counts. Raises InvalidArgument, NotFound."""
         now = self._reader.now
         month = month_named(name, now, self._reader.zone)
-        found, _ = await self.stored(month)
-        if found is not None and found.period.end <= now:  # else a clock that was ahead has stored it
-            return found
+        stored, _ = await self.stored(month)
+        if stored is not None and stored.period.end <= now:  # else a clock that was ahead has stored it
+            return stored
         period = await self.period(month)
         if not now - QUARTERS_MAX * QUARTER <= period.start <= now:
             hint = "run `dwctl slo report --list` to see the stored reports"
@@ -77,7 +77,7 @@ class MonthlyReports:
             period=period,
             made=reader.now,
             explanations=tuple(
-                [await reader.explain(one, period) for one in await reader.standings(objectives, period)]
+                [await reader.explain(status, period) for status in await reader.standings(objectives, period)]
             ),
             maintenance=reader.maintenance(period),
         )
@@ -106,7 +106,13 @@ class ReportWorker:
 
     async def _close(self, month: str, *, amending: bool) -> None:
         report, revision = await self._months.stored(month)
-        newer = await self._first(month) if report is None else await self._amended(report) if amending else None
+        newer = (
+            await self._build_first_edition(month)
+            if report is None
+            else await self._amend(report)
+            if amending
+            else None
+        )
         if newer is not None:
             report, revision = newer, await self._records.put(month, newer, expected=revision)
         if report is None or report.sent:
@@ -119,22 +125,22 @@ class ReportWorker:
             await self._records.remove(old)
         await self._records.put(month, replace(report, sent=True), expected=revision)
 
-    async def _first(self, month: str) -> Report | None:
+    async def _build_first_edition(self, month: str) -> Report | None:
         objectives, period = self._reader.catalogue.known(), await self._months.period(month)
-        if all(verdict_of(one) == NO_DATA for one in await self._reader.standings(objectives, period)):
+        if all(verdict_of(status) == NO_DATA for status in await self._reader.standings(objectives, period)):
             return None
         return replace(await self._months.made(objectives, period), edition=1)
 
-    async def _amended(self, old: Report) -> Report | None:
-        """Takes in counts that came late. It is sent again only if they hold something bad or turn a verdict."""
-        objectives = [one.objective for one in old.standings]
+    async def _amend(self, old: Report) -> Report | None:
+        """Returns the report with late counts added, or None. It is resent only if bad counts or a verdict changed."""
+        objectives = [status.objective for status in old.standings]
         pairs = list(zip(old.standings, await self._reader.standings(objectives, old.period), strict=True))
         gains = [now.counts.total - then.counts.total for then, now in pairs]
         if min(gains) < 0 or not any(gains):  # less means that control has forgotten counts
             return None
         same = all((then.counts.bad, verdict_of(then)) == (now.counts.bad, verdict_of(now)) for then, now in pairs)
-        made = await self._months.made(objectives, old.period)
-        return replace(made, edition=old.edition + (not same), sent=old.sent and same)
+        rebuilt = await self._months.made(objectives, old.period)
+        return replace(rebuilt, edition=old.edition + (not same), sent=old.sent and same)
 
 
 def workers(context: FeatureContext) -> tuple[ReportWorker]:

@@ -17,33 +17,35 @@ FORMATS = {"pdf": "pdf", "html": "html", "markdown": "md"}
 PERIODS = {"": "Last 30 days", "this": "This month", "last": "Last month"}
 
 
-async def _page(view: View) -> Values:
+async def _load_page(view: View) -> Values:
     return {"periods": PERIODS, "span": chosen_span(view), "spans": SPANS}
 
 
-async def _objectives(view: View) -> Values:
+async def _load_objectives(view: View) -> Values:
     return {"status": await view.look("Slos/GetSloStatus", month=view.arguments["month"])}
 
 
-async def _reports(view: View) -> Values:
+async def _load_reports(view: View) -> Values:
     return {"months": (await view.look("Slos/ListSloReports")).months[::-1], "formats": FORMATS}
 
 
-async def _explanation(view: View) -> Values:
-    found = await view.look("Slos/ExplainObjective", name=view.arguments["objective"], month=view.arguments["month"])
-    return {"found": found, "days": _days(found)}
-
-
-def _days(found: Any) -> Graph:
-    target = found.standing.objective.target
-    lines = (
-        Line(label="bad", values=[day.bad / day.total if day.total else None for day in found.days]),
-        Line(label="allowed", values=[1 - target] * len(found.days), tone="warn", dashed=True),
+async def _load_explanation(view: View) -> Values:
+    explanation = await view.look(
+        "Slos/ExplainObjective", name=view.arguments["objective"], month=view.arguments["month"]
     )
-    return Graph(unix_ms=[day.from_unix_ms for day in found.days], lines=lines, unit="%", dots=True)
+    return {"found": explanation, "days": _plot_days(explanation)}
 
 
-async def _burn(view: View) -> Values:
+def _plot_days(explanation: Any) -> Graph:
+    target = explanation.standing.objective.target
+    lines = (
+        Line(label="bad", values=[day.bad / day.total if day.total else None for day in explanation.days]),
+        Line(label="allowed", values=[1 - target] * len(explanation.days), tone="warn", dashed=True),
+    )
+    return Graph(unix_ms=[day.from_unix_ms for day in explanation.days], lines=lines, unit="%", dots=True)
+
+
+async def _load_burn(view: View) -> Values:
     objective = {"label": "objective", "value": view.arguments["objective"]}
     windows = {"label": "window", "match": "=~", "value": "5m|1h"}
     queries = (
@@ -58,7 +60,7 @@ async def _burn(view: View) -> Values:
     }
 
 
-async def _report(transfer: Transfer) -> Reply:
+async def _download_report(transfer: Transfer) -> Reply:
     arguments = transfer.view.arguments
     if (wanted := arguments["format"]) not in FORMATS:
         raise InvalidArgument("console.format", "unknown format", hint=f"use one of: {', '.join(FORMATS)}")
@@ -73,10 +75,12 @@ PAGES = (
         template="slos.html",
         section=Section.WATCH,
         query=("month",),
-        load=_page,
-        parts=(Part(name="objectives", load=_objectives), Part(name="reports", load=_reports, seconds=None)),
+        load=_load_page,
+        parts=(Part(name="objectives", load=_load_objectives), Part(name="reports", load=_load_reports, seconds=None)),
         transfers=(
-            TransferRoute(method="GET", path=f"{ROOT}/slos/reports/{{month}}", query=("format",), handle=_report),
+            TransferRoute(
+                method="GET", path=f"{ROOT}/slos/reports/{{month}}", query=("format",), handle=_download_report
+            ),
         ),
     ),
     Page(
@@ -84,7 +88,10 @@ PAGES = (
         title="SLO: {objective}",
         template="slo.html",
         query=("month", "span"),
-        load=_page,
-        parts=(Part(name="explanation", load=_explanation, seconds=10), Part(name="burn", load=_burn, seconds=30)),
+        load=_load_page,
+        parts=(
+            Part(name="explanation", load=_load_explanation, seconds=10),
+            Part(name="burn", load=_load_burn, seconds=30),
+        ),
     ),
 )

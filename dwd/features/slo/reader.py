@@ -29,7 +29,7 @@ A = TypeVar("A")
 
 EVENTS_MAX = 100
 EXCLUSIONS_MAX = 200
-_ONE = "log"
+_RECORD_NAME = "log"
 
 
 @frozen
@@ -65,42 +65,44 @@ class SloReader:
 
     async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
         """Returns the counts of the objectives of requests over the spans of `dwd.features.slo.core.burns.spans_of`."""
-        objectives = [one for one in self.catalogue.known() if one.unit is Unit.REQUESTS]
-        query = SumTallies(series=tuple(one.series for one in objectives), spans=spans_around(since, self.now, skipped))
-        found = zip(objectives, (await self.read(query)).series, strict=True)
-        return tuple(Burn(objective=one, before=told.sums[0], since=told.sums[1]) for one, told in found)
+        objectives = [slo for slo in self.catalogue.known() if slo.unit is Unit.REQUESTS]
+        query = SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_around(since, self.now, skipped))
+        pairs = zip(objectives, (await self.read(query)).series, strict=True)
+        return tuple(Burn(objective=slo, before=series.sums[0], since=series.sums[1]) for slo, series in pairs)
 
     async def standings(self, objectives: Sequence[Objective], period: Period) -> tuple[BudgetStatus, ...]:
         now = self._now_in(period)
-        found = await self.read(SumTallies(series=tuple(one.series for one in objectives), spans=spans_of(period, now)))
-        pairs = zip(objectives, found.series, strict=True)
-        return tuple([await self._with_gaps(budget_status(one, sums, period, now), period) for one, sums in pairs])
+        answer = await self.read(
+            SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_of(period, now))
+        )
+        pairs = zip(objectives, answer.series, strict=True)
+        return tuple([await self._add_gaps(budget_status(slo, sums, period, now), period) for slo, sums in pairs])
 
-    async def _with_gaps(self, one: BudgetStatus, period: Period) -> BudgetStatus:
-        """Ignores the last hour, for which the nodes may not have reported their good time yet."""
+    async def _add_gaps(self, status: BudgetStatus, period: Period) -> BudgetStatus:
+        """Adds the unmeasured time, except in the last hour, whose good time the nodes may not have reported yet."""
         end = min(period.end, int(self.now - QUIET_SECONDS) // QUARTER * QUARTER)
-        if one.objective.indicator is not Indicator.EXPOSURE or one.objective.bucket or end <= period.start:
-            return one
+        if status.objective.indicator is not Indicator.EXPOSURE or status.objective.bucket or end <= period.start:
+            return status
         span = TallySpan(width=QUARTER, start=period.start, end=end)
-        (found,) = (await self.read(SumTallies(series=(one.objective.series,), spans=(span,)))).series
-        missing = end - max(period.start, found.since or end) - found.sums[0].total - found.sums[0].excluded_total
-        return replace(one, unmeasured_seconds=max(0, missing))
+        (series,) = (await self.read(SumTallies(series=(status.objective.series,), spans=(span,)))).series
+        missing = end - max(period.start, series.since or end) - series.sums[0].total - series.sums[0].excluded_total
+        return replace(status, unmeasured_seconds=max(0, missing))
 
     async def explain(self, one: BudgetStatus, period: Period) -> Explanation:
         query = ListTallies(series=one.objective.series, start=period.start, end=period.end, causes=CONSUMERS_MAX)
-        found = explained(one, await self.read(query), period, self.now)
-        return replace(found, episodes=tuple([await self._with_event(episode) for episode in found.episodes]))
+        result = explained(one, await self.read(query), period, self.now)
+        return replace(result, episodes=tuple([await self._attach_event(episode) for episode in result.episodes]))
 
     def maintenance(self, period: Period) -> tuple[Exclusion, ...]:
-        return tuple(one for one in self._windows().values() if one.start < period.end and period.start < one.end)
+        return tuple(span for span in self._windows().values() if span.start < period.end and period.start < span.end)
 
     async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
         """Adds the windows that have begun to the log. Writes only what is new. Raises what proposing raises."""
-        known, begun = self._windows(), {name: one for name, one in windows.items() if one.start <= self.now}
-        if any(known.get(name) != one for name, one in begun.items()):
+        known, begun = self._windows(), {name: span for name, span in windows.items() if span.start <= self.now}
+        if any(known.get(name) != span for name, span in begun.items()):
             latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]
             if dict(latest) != known:
-                await self._log.put(_ONE, MaintenanceLog(windows=dict(latest)))
+                await self._log.put(_RECORD_NAME, MaintenanceLog(windows=dict(latest)))
 
     async def read(self, query: Query[A]) -> A:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
@@ -110,9 +112,9 @@ class SloReader:
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 
     def _windows(self) -> dict[str, Exclusion]:
-        return next((kept.value.windows for kept in self._log.known(self._meta.view)), {})
+        return next((record.value.windows for record in self._log.known(self._meta.view)), {})
 
-    async def _with_event(self, episode: Episode) -> Episode:
+    async def _attach_event(self, episode: Episode) -> Episode:
         since_ms = (episode.start - EVENT_SECONDS) * 1000
-        asked = (ListEvents(since_unix_ms=since_ms, severity=least, limit=EVENTS_MAX) for least in Severity)
-        return with_event(episode, [event for query in asked for event in (await self.read(query)).events])
+        queries = (ListEvents(since_unix_ms=since_ms, severity=least, limit=EVENTS_MAX) for least in Severity)
+        return with_event(episode, [event for query in queries for event in (await self.read(query)).events])

@@ -54,10 +54,10 @@ async def message_of(report: Report) -> Notification:
 
 def summary(report: Report) -> str:
     period, standings = report.period, report.standings
-    missed = [one.objective.name for one in standings if verdict_of(one) == MISSED]
-    measured = sum(verdict_of(one) != NO_DATA for one in standings)
+    missed = [status.objective.name for status in standings if verdict_of(status) == MISSED]
+    measured = sum(verdict_of(status) != NO_DATA for status in standings)
     return (
-        f"Cluster {report.cluster}, from {_time(period, period.start)} to {_time(period, min(period.end, report.made))}"
+        f"Cluster {report.cluster}, from {_format_time(period, period.start)} to {_format_time(period, min(period.end, report.made))}"
         f" ({period.zone}). Of {counted(len(standings), 'objective')}, {measured} had data, and "
         + (
             f"{len(missed)} exceeded the error budget: {first_few(missed)}."
@@ -72,10 +72,10 @@ def summary(report: Report) -> str:
 def digest(report: Report) -> str:
     """Returns the summary and a line for each objective that has data, as the text of a message."""
     lines = [summary(report), ""]
-    for one in report.standings:
-        if one.attained is not None:
-            name, target, attained, left, _ = _figures(one)
-            lines.append(f"{name}: {verdict_of(one)}, {attained} against {target}, budget left {left}")
+    for status in report.standings:
+        if status.attained is not None:
+            name, target, attained, left, _ = _format_figures(status)
+            lines.append(f"{name}: {verdict_of(status)}, {attained} against {target}, budget left {left}")
     return "\n".join(lines)
 
 
@@ -86,95 +86,115 @@ def sheet_of(report: Report) -> Sheet:
             "Objectives",
             (20, 9, 10, 13, 21, 11),
             ("objective", "target", "attained", "budget left", "bad", "verdict", "budget used"),
-            [(*_figures(one), report.worded(verdict_of(one))) for one in standings],
-            [Bar(1 - max(0.0, _left(one)), verdict_of(one)) for one in standings],
+            [(*_format_figures(entry), report.worded(verdict_of(entry))) for entry in standings],
+            [Bar(1 - max(0.0, _get_budget_left(entry)), verdict_of(entry)) for entry in standings],
         ),
-        Section("Budget consumption", (20, 22, 26, 32), ("objective", "nodes", "buckets", "codes"), _blame(report)),
+        Section(
+            "Budget consumption",
+            (20, 22, 26, 32),
+            ("objective", "nodes", "buckets", "codes"),
+            _format_consumers(report),
+        ),
         Section(
             "Episodes",
             (20, 18, 12, 12, 38),
             ("objective", "start", "duration", "share of bad", "nearest event"),
-            list(_episodes(report)),
+            list(_format_episodes(report)),
         ),
-        _days(report),
+        _render_days(report),
         Section(
             "Excluded maintenance windows",
             (20, 20, 60),
             ("from", "to", "reason"),
-            [(_time(period, one.start), _time(period, one.end), one.why) for one in report.maintenance],
+            [
+                (_format_time(period, entry.start), _format_time(period, entry.end), entry.why)
+                for entry in report.maintenance
+            ],
         ),
         Section(
             "Counts during maintenance",
             (20, 80),
             ("objective", "bad"),
             [
-                (one.objective.name, _bad(one, one.counts.excluded_bad, one.counts.excluded_total))
-                for one in standings
-                if one.counts.excluded_total
+                (entry.objective.name, _format_bad(entry, entry.counts.excluded_bad, entry.counts.excluded_total))
+                for entry in standings
+                if entry.counts.excluded_total
             ],
         ),
         Section(
-            "Objective definitions", (20, 80), (), [(one.objective.name, one.objective.promise) for one in standings]
+            "Objective definitions",
+            (20, 80),
+            (),
+            [(entry.objective.name, entry.objective.promise) for entry in standings],
         ),
     )
     return Sheet(title=report.title, verdict=report.verdict, summary=summary(report), sections=sections)
 
 
-def _left(standing: BudgetStatus) -> float:
+def _get_budget_left(standing: BudgetStatus) -> float:
     return 1.0 if standing.budget_left is None else standing.budget_left
 
 
-def _figures(standing: BudgetStatus) -> tuple[str, ...]:
+def _format_figures(standing: BudgetStatus) -> tuple[str, ...]:
     objective, seconds = standing.objective, standing.seconds_left
     target = f"{objective.target * 100:.8g} %"
     if standing.attained is None:
         return objective.name, target, "", "", ""
-    left = f"{_left(standing) * 100:.0f} %" if seconds is None else f"{seconds / 60:,.1f} min"
-    bad = _bad(standing, standing.counts.bad, standing.counts.total)
-    return objective.name, target, _good(standing.counts.bad, standing.counts.total), left, bad
+    left = f"{_get_budget_left(standing) * 100:.0f} %" if seconds is None else f"{seconds / 60:,.1f} min"
+    bad = _format_bad(standing, standing.counts.bad, standing.counts.total)
+    return objective.name, target, _format_attained(standing.counts.bad, standing.counts.total), left, bad
 
 
-def _good(bad: int, total: int) -> str:
+def _format_attained(bad: int, total: int) -> str:
     return f"{percent_down(1 - bad / total, 3):g} %"
 
 
-def _bad(standing: BudgetStatus, bad: int, total: int) -> str:
+def _format_bad(standing: BudgetStatus, bad: int, total: int) -> str:
     if standing.objective.unit is Unit.SECONDS:
         return format_duration(bad) if bad else "0 s"
     return f"{bad:,} of {total:,}"
 
 
-def _blame(report: Report) -> list[tuple[str, ...]]:
-    def named(one: Explanation, consumers: tuple[Consumer, ...]) -> str:
-        return ", ".join(f"{consumer.name} ({one.share(consumer.bad):.0%})" for consumer in consumers)
+def _format_consumers(report: Report) -> list[tuple[str, ...]]:
+    def describe(entry: Explanation, consumers: tuple[Consumer, ...]) -> str:
+        return ", ".join(f"{consumer.name} ({entry.share(consumer.bad):.0%})" for consumer in consumers)
 
     return [
-        (one.standing.objective.name, named(one, one.nodes), named(one, one.buckets), named(one, one.codes))
-        for one in report.explanations
-        if one.nodes or one.buckets or one.codes
+        (
+            entry.standing.objective.name,
+            describe(entry, entry.nodes),
+            describe(entry, entry.buckets),
+            describe(entry, entry.codes),
+        )
+        for entry in report.explanations
+        if entry.nodes or entry.buckets or entry.codes
     ]
 
 
-def _episodes(report: Report) -> Iterator[tuple[str, ...]]:
-    for one in report.explanations:
-        for episode in one.episodes:
-            began, lasted = _time(report.period, episode.start), format_duration(episode.end - episode.start)
+def _format_episodes(report: Report) -> Iterator[tuple[str, ...]]:
+    for explanation in report.explanations:
+        for episode in explanation.episodes:
+            began, lasted = _format_time(report.period, episode.start), format_duration(episode.end - episode.start)
             event = f"{episode.event}: {episode.event_text}" if episode.event else "none found"
-            yield one.standing.objective.name, began, lasted, f"{one.share(episode.bad):.0%}", event
+            yield explanation.standing.objective.name, began, lasted, f"{explanation.share(episode.bad):.0%}", event
 
 
-def _days(report: Report) -> Section:
+def _render_days(report: Report) -> Section:
     """Shows the days of the objective that has the least budget left."""
-    timed = [one for one in report.explanations if one.standing.seconds_left is not None]
+    timed = [entry for entry in report.explanations if entry.standing.seconds_left is not None]
     if not timed:
         return Section("", (), (), [])
-    worst = min(timed, key=lambda one: _left(one.standing))
+    worst = min(timed, key=lambda entry: _get_budget_left(entry.standing))
     standing, most = worst.standing, max((day.bad for day in worst.days), default=0) or 1
     days = list(dropwhile(lambda day: not day.total, worst.days))
     rows = [
         (
             f"{report.period.local(day.start):%Y-%m-%d}",
-            *((_good(day.bad, day.total), _bad(standing, day.bad, day.total)) if day.total else (NO_DATA, "")),
+            *(
+                (_format_attained(day.bad, day.total), _format_bad(standing, day.bad, day.total))
+                if day.total
+                else (NO_DATA, "")
+            ),
         )
         for day in days
     ]
@@ -182,5 +202,5 @@ def _days(report: Report) -> Section:
     return Section(f"Daily breakdown: {standing.objective.name}", (20, 14, 24), ("day", "attained", "bad"), rows, bars)
 
 
-def _time(period: Period, at: int) -> str:
-    return f"{period.local(at):%Y-%m-%d %H:%M}"
+def _format_time(period: Period, unix_seconds: int) -> str:
+    return f"{period.local(unix_seconds):%Y-%m-%d %H:%M}"

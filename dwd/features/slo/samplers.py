@@ -1,4 +1,4 @@
-"""Looks at the indicators that count time: exposure and replication lag. It reads memory, and asks nobody."""
+"""Samples the time-based indicators, exposure and replication lag, from local memory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.meta.local import Consensus
 from dwd.regions.replication.lag_watch import LagWatch
 
 LEADERLESS_SECONDS = 10.0
-"""No election takes so long while a majority of control's voters is there."""
+"""No election takes this long while a majority of the control group's voters is up."""
 LAG_AGE_SECONDS_MAX = 60.0
 LATE_SECONDS_MAX = 900
 _TICK_SECONDS = 1.0
@@ -23,7 +23,7 @@ _TICK_SECONDS = 1.0
 
 
 class Samplers:
-    """Implements `Sampler`. `blocks` returns how the blocks of the shards led here stand.
+    """Implements `Sampler`. `blocks` returns the block counts of the shards that this node leads.
 
     `uncounted` names the shards that it lacks so far. What their first count finds is charged from the election on.
     """
@@ -45,29 +45,31 @@ class Samplers:
 
     def __call__(self, objective: Objective, /) -> Sample | None:
         return (
-            self._exposure(objective.bucket) if objective.indicator is Indicator.EXPOSURE else self._lagging(objective)
+            self._sample_exposure(objective.bucket)
+            if objective.indicator is Indicator.EXPOSURE
+            else self._sample_lag(objective)
         )
 
-    def _exposure(self, bucket: str) -> Sample:
-        """Rows are data too: small objects lie in them, and no block is found without them."""
+    def _sample_exposure(self, bucket: str) -> Sample:
+        """Samples reduced redundancy. Metadata counts too, because it holds small objects and locates all blocks."""
         host, now = self._host, self._clock.monotonic()
         if host.leader_node(CONTROL_GROUP):
             self._led_at = now
         down = {row.node: row.name for row in self._meta.view.topology().nodes if row.liveness is Liveness.DOWN}
         groups = ((CONTROL_GROUP, *self._meta.holders(bucket)) if bucket else host.groups()) if down else ()
         voters = (
-            one.node for group in groups if host.leads(group) for one in host.status(group).configuration.voters()
+            voter.node for group in groups if host.leads(group) for voter in host.status(group).configuration.voters()
         )
         blocks = self._blocks()
         late = self._late_seconds(now, blocks.degraded)
         degraded = blocks.degraded > 0 and (not bucket or bucket in blocks.degraded_buckets)
-        found = {
+        conditions = {
             "meta.no_quorum": now - self._led_at >= LEADERLESS_SECONDS,
             "meta.voter_down": any(node in down for node in voters),
             "blocks.degraded": degraded,
         }
         return Sample(
-            codes=tuple(code for code, holds in found.items() if holds),
+            codes=tuple(code for code, holds in conditions.items() if holds),
             late_seconds=late if degraded else 0,
             nodes=tuple(down.values())[:CAUSES_SENT],
             buckets=()
@@ -87,15 +89,15 @@ class Samplers:
             self._counted_at, self._count_seconds = now, min(int(now - min(began)), LATE_SECONDS_MAX)
         return self._count_seconds if now - self._counted_at < _TICK_SECONDS else 0
 
-    def _lagging(self, objective: Objective) -> Sample | None:
+    def _sample_lag(self, objective: Objective) -> Sample | None:
         federation, age = self._meta.view.federation(), self._lag.age_seconds
         if federation is None or not federation.peers() or age > LAG_AGE_SECONDS_MAX:
             return None
         limit_ms = self._clock.unix_ms() - (age + objective.bound_seconds) * 1000
         backlogs = self._lag.of_bucket(objective.bucket) if objective.bucket else self._lag.backlogs
-        late = [one for one in backlogs if one.operations and stamp_ms(one.oldest) < limit_ms]
-        regions = {one.region for one in late}
+        late = [backlog for backlog in backlogs if backlog.operations and stamp_ms(backlog.oldest) < limit_ms]
+        regions = {backlog.region for backlog in late}
         return Sample(
-            codes=tuple(f"region {one.name}" for one in federation.peers() if one.number in regions),
-            buckets=tuple(dict.fromkeys(one.bucket for one in late))[:CAUSES_SENT],
+            codes=tuple(f"region {peer.name}" for peer in federation.peers() if peer.number in regions),
+            buckets=tuple(dict.fromkeys(backlog.bucket for backlog in late))[:CAUSES_SENT],
         )

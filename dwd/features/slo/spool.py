@@ -58,7 +58,7 @@ class _Sealed:
 
 
 class Spool:
-    """A disk that fails stops nothing: the batches then live in memory alone."""
+    """A node's queue of unsent batches. If the disk fails, they are kept in memory only."""
 
     def __init__(self, files: Files, directory: Path, stream: str) -> None:
         self._directory, self._stream = SpoolDirectory(files, directory), stream
@@ -78,18 +78,18 @@ class Spool:
         return self._sealed[0].since if self._sealed else None
 
     async def load(self) -> None:
-        """Takes in what earlier runs have left."""
-        for one in await asyncio.to_thread(self._read_all):
-            self._sealed.append(one)
-            self._bytes += len(one.content)
+        """Loads the batches left by earlier runs of the daemon."""
+        for sealed in await asyncio.to_thread(self._read_all):
+            self._sealed.append(sealed)
+            self._bytes += len(sealed.content)
 
     async def save(self, cells: tuple[TallyCell, ...]) -> None:
         """Makes the batch that is being filled durable."""
-        _ = await asyncio.to_thread(self._write, self._batch(cells))
+        _ = await asyncio.to_thread(self._write, self._build_batch(cells))
 
     async def seal(self, cells: tuple[TallyCell, ...]) -> None:
         """Ends the batch with these cells. If this is cancelled, the batch is still being filled."""
-        self._sealed.append(sealed := await asyncio.to_thread(self._write, self._batch(cells)))
+        self._sealed.append(sealed := await asyncio.to_thread(self._write, self._build_batch(cells)))
         self._sequence += 1
         self._bytes += len(sealed.content)
 
@@ -103,7 +103,7 @@ class Spool:
 
     async def remove(self, batch: AddTallies, *, dropped: str = "") -> None:
         """Forgets the oldest batch, if it is still this one. `dropped` says why control does not have it."""
-        if not self._sealed or self._sealed[0].name != _name_of(batch):
+        if not self._sealed or self._sealed[0].name != _format_name(batch):
             return
         gone = self._sealed.popleft()
         self._bytes -= len(gone.content)
@@ -112,14 +112,14 @@ class Spool:
         with suppress(DwError, OSError):
             await asyncio.to_thread(self._directory.remove, gone.name)
 
-    def _batch(self, cells: tuple[TallyCell, ...]) -> AddTallies:
+    def _build_batch(self, cells: tuple[TallyCell, ...]) -> AddTallies:
         return AddTallies(stream=self._stream, sequence=self._sequence, cells=cells)
 
     def _write(self, batch: AddTallies) -> _Sealed:
         content = to_json(Spooled(batch=batch))
         with self._writing:
             try:
-                self._directory.write(_name_of(batch), content)
+                self._directory.write(_format_name(batch), content)
             except (DwError, OSError) as error:
                 if not self._failing:
                     _log.warning("SLO counts are kept in memory only", error=str(error))
@@ -129,23 +129,23 @@ class Spool:
         return _sealed(batch, content)
 
     def _read_all(self) -> list[_Sealed]:
-        found = []
+        batches = []
         try:
             for name in self._directory.recover(_FILE):
                 content = self._directory.read(name[0])
                 try:
-                    found.append(_sealed(from_json(Spooled, content).batch, content))
+                    batches.append(_sealed(from_json(Spooled, content).batch, content))
                 except Corrupt:
                     _DROPPED.add(reason="damaged")
                     self._directory.remove(name[0])
         except (DwError, OSError) as error:
             _log.warning("cannot read the SLO counts of the previous run", error=str(error))
-        return found
+        return batches
 
 
-def _name_of(batch: AddTallies) -> str:
+def _format_name(batch: AddTallies) -> str:
     return f"{batch.stream}.{batch.sequence:010}"
 
 
 def _sealed(batch: AddTallies, content: bytes) -> _Sealed:
-    return _Sealed(_name_of(batch), content, min((cell.start for cell in batch.cells), default=0))
+    return _Sealed(_format_name(batch), content, min((cell.start for cell in batch.cells), default=0))

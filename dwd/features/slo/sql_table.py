@@ -33,10 +33,10 @@ SLO = table(
 
 
 async def _scan(context: FeatureContext, _request: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    yield map(_row, await SloReader(context.meta, context.clock).current())
+    yield map(_to_row, await SloReader(context.meta, context.clock).current())
 
 
-def _row(status: BudgetStatus) -> Row:
+def _to_row(status: BudgetStatus) -> Row:
     objective = status.objective
     return {
         "name": objective.name,

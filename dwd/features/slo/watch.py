@@ -17,7 +17,7 @@ from dwd.meta.client import MetaClient
 from dwd.runtime.observability.metrics import Audience, Gauge, Reading, gauge
 from dwd.runtime.worker import Progress
 
-_ONE = ("objective",)
+_LABELS = ("objective",)
 _BURN = gauge(
     "dwd.slo.burn",
     "Error budget burn rate; at 1 the budget lasts exactly 30 days",
@@ -31,11 +31,11 @@ _SUSTAINED = gauge(
     needed_by=Audience.ON_CALL,
 )
 _LEFT = gauge(
-    "dwd.slo.budget.left", "Fraction of the error budget that remains", labels=_ONE, needed_by=Audience.ON_CALL
+    "dwd.slo.budget.left", "Fraction of the error budget that remains", labels=_LABELS, needed_by=Audience.ON_CALL
 )
-_TIME = gauge("dwd.slo.budget.time", "Remaining error budget, as time", "s", labels=_ONE, needed_by=Audience.OWNERS)
-_ATTAINED = gauge("dwd.slo.attained", "Fraction of good events over 30 days", labels=_ONE, needed_by=Audience.OWNERS)
-_TARGET = gauge("dwd.slo.target", "Target fraction of good events", labels=_ONE, needed_by=Audience.OWNERS)
+_TIME = gauge("dwd.slo.budget.time", "Remaining error budget, as time", "s", labels=_LABELS, needed_by=Audience.OWNERS)
+_ATTAINED = gauge("dwd.slo.attained", "Fraction of good events over 30 days", labels=_LABELS, needed_by=Audience.OWNERS)
+_TARGET = gauge("dwd.slo.target", "Target fraction of good events", labels=_LABELS, needed_by=Audience.OWNERS)
 _UNSENT = gauge(
     "dwd.slo.unsent.age",
     "Age of the oldest SLO counts not yet sent to the control group",
@@ -43,10 +43,10 @@ _UNSENT = gauge(
     needed_by=Audience.ON_CALL,
 )
 _FIGURES: dict[Gauge, Callable[[BudgetStatus], float | None]] = {
-    _LEFT: lambda one: one.budget_left,
-    _TIME: lambda one: one.seconds_left,
-    _ATTAINED: lambda one: one.attained,
-    _TARGET: lambda one: one.objective.target,
+    _LEFT: lambda status: status.budget_left,
+    _TIME: lambda status: status.seconds_left,
+    _ATTAINED: lambda status: status.attained,
+    _TARGET: lambda status: status.objective.target,
 }
 
 
@@ -90,22 +90,22 @@ class BudgetWatch:
 
     @contextmanager
     def exported(self, spool: Spool) -> Iterator[None]:
-        """Feeds the gauges meanwhile."""
+        """Exports the gauges while the context is open."""
         with ExitStack() as stack:
             for instrument, pick in _FIGURES.items():
-                stack.callback(instrument.watch(partial(self._figures, pick)))
-            stack.callback(_BURN.watch(partial(self._rates, "window", lambda one: one.burn)))
-            stack.callback(_SUSTAINED.watch(partial(self._rates, "pair", lambda one: one.sustained)))
+                stack.callback(instrument.watch(partial(self._read_figures, pick)))
+            stack.callback(_BURN.watch(partial(self._read_rates, "window", lambda status: status.burn)))
+            stack.callback(_SUSTAINED.watch(partial(self._read_rates, "pair", lambda status: status.sustained)))
             stack.callback(_UNSENT.watch(lambda: max(0, self._reader.now - (spool.since or self._reader.now))))
             yield
 
-    def _figures(self, pick: Callable[[BudgetStatus], float | None]) -> Reading:
-        found = ((pick(one), one.objective.name) for one in self._exported)
-        return [(value, {"objective": name}) for value, name in found if value is not None]
+    def _read_figures(self, pick: Callable[[BudgetStatus], float | None]) -> Reading:
+        values = ((pick(status), status.objective.name) for status in self._exported)
+        return [(value, {"objective": name}) for value, name in values if value is not None]
 
-    def _rates(self, label: str, pick: Callable[[BudgetStatus], Mapping[str, float]]) -> Reading:
+    def _read_rates(self, label: str, pick: Callable[[BudgetStatus], Mapping[str, float]]) -> Reading:
         return [
-            (rate, {"objective": one.objective.name, label: name})
-            for one in self._exported
-            for name, rate in pick(one).items()
+            (rate, {"objective": status.objective.name, label: name})
+            for status in self._exported
+            for name, rate in pick(status).items()
         ]

@@ -49,6 +49,8 @@ async def start(context: FeatureContext) -> None:
 
 
 def _hold_moves(context: FeatureContext, low: bool) -> None:
-    """Moves are never held while a device is to be emptied, for it may be about to fail."""
+    """Pauses rebalancing while a budget is low, unless a device must be emptied, because it may be about to fail."""
     devices = context.topology.devices().values() if low else ()
-    context.healing.queue.moves_held = low and all(one.writable for one in devices if one.health is DeviceHealth.UP)
+    context.healing.queue.moves_held = low and all(
+        device.writable for device in devices if device.health is DeviceHealth.UP
+    )

@@ -56,7 +56,7 @@ class AdminPort(Protocol):
         ...
 
     def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
-        """Has the start of a job inside checked and recorded like a call of StartJob. Raises what refuses it."""
+        """Returns a context that authorizes and audits a job's start like a StartJob call, and raises if denied."""
         ...
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:

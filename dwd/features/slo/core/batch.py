@@ -12,18 +12,18 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, Dimension, Tally
 
 CAUSES_SENT = 8
 CAUSES_KEPT = 64
-"""These bound the names of each dimension in one cell. The largest stay."""
+"""Limits on the causes sent and kept for each dimension of a cell. Those with the highest counts stay."""
 
 
 @frozen
 class Sample:
-    """How an indicator of time stands now. It is bad where there are `codes`, which say why."""
+    """The current state of a time-based indicator. It is bad if there are `codes`, which give the reasons."""
 
     codes: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()
     buckets: tuple[str, ...] = ()
     late_seconds: int = 0
-    """It also holds for so long a time before now, in which it could not be known."""
+    """The sample also applies to this many earlier seconds, during which the state could not be known."""
 
 
 @dataclass(slots=True)
@@ -42,18 +42,18 @@ class _Cell:
 
 
 class Batch:
-    """Times are Unix seconds. `excluded` says that a maintenance window is open."""
+    """One node's counts, by minute. Times are Unix seconds, and `excluded` marks a maintenance window."""
 
     def __init__(self) -> None:
         self._cells: dict[tuple[str, int, bool], _Cell] = {}
         self.telling = False
-        """It holds more than time in which all was well."""
+        """True if the batch has request counts or bad seconds, and not only good time."""
 
     def __len__(self) -> int:
         return len(self._cells)
 
     def add_count(self, count: Count, *, node: str, now: int, excluded: bool) -> None:
-        cell = self._cell(count.series, now, excluded=excluded)
+        cell = self._ensure_cell(count.series, now, excluded=excluded)
         cell.total += count.total
         cell.bad += count.bad
         if count.bad:
@@ -63,9 +63,9 @@ class Batch:
         self.telling = True
 
     def add_time(self, series: str, sample: Sample, seconds: Iterable[int], *, excluded: bool) -> None:
-        """Takes the sample to hold for each of these seconds."""
+        """Records the sample for each of the given seconds."""
         for second in seconds:
-            cell, bit = self._cell(series, second, excluded=excluded), 1 << second % MINUTE
+            cell, bit = self._ensure_cell(series, second, excluded=excluded), 1 << second % MINUTE
             cell.seen |= bit
             if sample.codes and not cell.hit & bit:
                 cell.hit |= bit
@@ -75,7 +75,7 @@ class Batch:
                 self.telling = True
 
     def burns(self, allowed: Mapping[str, float]) -> bool:
-        """Returns whether some series is worse in here than the share that it is `allowed`."""
+        """Returns whether any series has bad seconds, or more than its `allowed` share of bad requests."""
         return any(
             cell.hit or cell.bad > cell.total * allowed.get(series, 1.0) for (series, _, _), cell in self._cells.items()
         )
@@ -99,7 +99,7 @@ class Batch:
             for (series, start, excluded), cell in self._cells.items()
         )
 
-    def _cell(self, series: str, second: int, *, excluded: bool) -> _Cell:
+    def _ensure_cell(self, series: str, second: int, *, excluded: bool) -> _Cell:
         key = (series, second // MINUTE * MINUTE, excluded)
         if key not in self._cells:
             self._cells[key] = _Cell()

@@ -53,10 +53,10 @@ class BudgetStatus:
     budget_left: float | None = None
     """A share; it is below 0 where the budget is overspent."""
     budget_seconds: float | None = None
-    """The whole budget. That of drills is not time."""
+    """The total budget. It is None for drills, whose budget is not measured in time."""
     burn: dict[str, float] = field(default_factory=dict)
     unmeasured_seconds: int = 0
-    """Time of which no node has reported. Only exposure has it, which every running node counts."""
+    """Time that no node has reported. It is set only for exposure, which every running node counts."""
 
     @property
     def attained(self) -> float | None:
@@ -91,17 +91,17 @@ class BudgetStatus:
 def below_target(standings: Iterable[BudgetStatus]) -> str:
     """Says why objectives that miss their targets so far have budget left. It is empty where there are none."""
     names = [
-        one.objective.name
-        for one in standings
-        if one.attained is not None and one.attained < one.objective.target and (one.budget_left or 0) > 0
+        status.objective.name
+        for status in standings
+        if status.attained is not None and status.attained < status.objective.target and (status.budget_left or 0) > 0
     ]
     why = "The budget covers the whole period, and only part of the period has been measured."
     return f"Below target so far, but within budget: {first_few(names)}. {why}" if names else ""
 
 
 def unmeasured(standings: Iterable[BudgetStatus]) -> str:
-    """Says how much time the figures lack. It is empty where that is no more than a restart takes."""
-    seconds = max((one.unmeasured_seconds for one in standings), default=0)
+    """Describes how much time has no data, or returns "" if a restart could explain the gap."""
+    seconds = max((status.unmeasured_seconds for status in standings), default=0)
     why = "All nodes were down, or their counts were lost. The figures do not include any outage during that time."
     return f"No data for {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
 
@@ -109,13 +109,13 @@ def unmeasured(standings: Iterable[BudgetStatus]) -> str:
 def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:
     """Returns what `budget_status` needs: the period, and while it runs the windows."""
     whole = TallySpan(width=QUARTER, start=period.start, end=period.end)
-    return (whole,) if period.end <= now else (whole, *(_window(seconds, now) for seconds in WINDOWS.values()))
+    return (whole,) if period.end <= now else (whole, *(_build_window(seconds, now) for seconds in WINDOWS.values()))
 
 
 def budget_status(objective: Objective, found: SeriesSums, period: Period, now: int) -> BudgetStatus:
-    """`found` are the sums over `spans_of(period, now)`."""
+    """Computes an objective's remaining budget and burn rates. `found` has the sums over `spans_of(period, now)`."""
     counts, *recent = found.sums
-    burn = _burn(objective, dict(zip(WINDOWS, recent, strict=False)), found.since, now)
+    burn = _compute_burn_rates(objective, dict(zip(WINDOWS, recent, strict=False)), found.since, now)
     if not counts.total:
         return BudgetStatus(objective=objective, counts=counts, burn=burn)
     share = counts.bad / counts.total
@@ -130,17 +130,17 @@ def budget_status(objective: Objective, found: SeriesSums, period: Period, now: 
     return BudgetStatus(objective=objective, counts=counts, budget_left=left, budget_seconds=budget, burn=burn)
 
 
-def _window(seconds: int, now: int) -> TallySpan:
+def _build_window(seconds: int, now: int) -> TallySpan:
     width = MINUTE if seconds < MINUTES_KEPT_SECONDS else QUARTER
     return TallySpan(width=width, start=(now - seconds) // width * width, end=now + 2 * MINUTE)
 
 
-def _burn(objective: Objective, recent: Mapping[str, TallySum], since: int, now: int) -> dict[str, float]:
+def _compute_burn_rates(objective: Objective, recent: Mapping[str, TallySum], since: int, now: int) -> dict[str, float]:
     if objective.unit is Unit.DRILLS:
         return {}
     rates = {}
     for name, counts in recent.items():
-        length = now - _window(WINDOWS[name], now).start
+        length = now - _build_window(WINDOWS[name], now).start
         if objective.unit is Unit.SECONDS:
             # Nodes tell of bad seconds at once, and of good ones each hour. So a silent short window was good.
             if counts.total or recent[_HEARD_WINDOW].total:

@@ -1,6 +1,6 @@
-"""Judges whether an upgrade or a drill spends error budget faster than anybody would allow.
+"""Decides whether an upgrade or a drill burns error budget too fast.
 
-The rate is that of the alert for a fast burn. What the cluster did before that work is not held against it.
+The threshold is that of the fast-burn alert. The error rate from before the work is taken as a baseline.
 """
 
 from __future__ import annotations
@@ -14,15 +14,15 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, TallySpan, Tally
 
 FAST = PAIRS["fast"]
 BAD_MIN = 10
-"""Fewer bad requests than this are chance."""
+"""Fewer bad requests than this are treated as noise."""
 WORSE = 2.0
 BEFORE_MIN = 100
-"""So many earlier requests tell how fast a cluster is."""
+"""The number of earlier requests needed for a latency baseline."""
 
 
 @frozen
 class Burn:
-    """What was counted for an objective of requests, over the two spans of `spans_of`."""
+    """The counts of a request-based objective over the two spans of `spans_of`."""
 
     objective: Objective
     before: TallySum
@@ -41,8 +41,8 @@ def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySp
 
 def breach(burns: Iterable[Burn]) -> str:
     """Returns why the work must not go on, or nothing."""
-    for one in burns:
-        objective, before, since = one.objective, one.before, one.since
+    for burn in burns:
+        objective, before, since = burn.objective, burn.before, burn.since
         if since.bad < BAD_MIN or (objective.indicator is Indicator.LATENCY and before.total < BEFORE_MIN):
             continue
         share = since.bad / since.total

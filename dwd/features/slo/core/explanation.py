@@ -1,4 +1,4 @@
-"""Says what consumed a budget: who, when, and beside which event. All times are Unix seconds."""
+"""Explains what consumed an error budget, when, and near which event. All times are Unix seconds."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, Dimensi
 CONSUMERS_MAX = 5
 EPISODES_MAX = 5
 EVENT_SECONDS = 300
-"""An event counts as beside an episode if it is so near to the episode's first minute."""
+"""An event can be linked to an episode if it is at most this far from the episode's first minute."""
 EVENT_CHARACTERS_MAX = 160
 OTHER = "other"
 
@@ -58,7 +58,7 @@ class Explanation:
     days: tuple[Day, ...] = ()
 
     def share(self, bad: int) -> float:
-        """Returns what part of all that was bad this is."""
+        """Returns `bad` as a fraction of all bad events in the period."""
         return min(1.0, bad / max(1, self.standing.counts.bad))
 
 
@@ -67,19 +67,21 @@ def explained(standing: BudgetStatus, found: TallyRowsAnswer, period: Period, no
     bad = sum(row.bad for row in found.rows)
 
     def consumers(dimension: Dimension) -> tuple[Consumer, ...]:
-        named = [Consumer(name=one.name, bad=one.bad) for one in found.causes if one.dimension is dimension]
+        named = [Consumer(name=cause.name, bad=cause.bad) for cause in found.causes if cause.dimension is dimension]
         # A bad second need not concern any bucket or node, so what is left over is nobody's.
-        rest = 0 if standing.objective.unit is Unit.SECONDS else bad - sum(one.bad for one in named)
+        rest = 0 if standing.objective.unit is Unit.SECONDS else bad - sum(cause.bad for cause in named)
         return (*named, Consumer(name=OTHER, bad=rest)) if named and rest > 0 else tuple(named)
 
-    episodes = sorted(_episodes(standing.objective, found.rows), key=lambda one: (-one.bad, -one.start))
+    episodes = sorted(
+        _find_episodes(standing.objective, found.rows), key=lambda episode: (-episode.bad, -episode.start)
+    )
     return Explanation(
         standing=standing,
         nodes=consumers(Dimension.NODE),
         buckets=consumers(Dimension.BUCKET),
         codes=consumers(Dimension.CODE),
         episodes=tuple(episodes[:EPISODES_MAX]),
-        days=_days([start for start in period.day_starts() if start <= now], found.rows),
+        days=_sum_by_day([start for start in period.day_starts() if start <= now], found.rows),
     )
 
 
@@ -89,30 +91,33 @@ def with_event(episode: Episode, events: Iterable[EventRow]) -> Episode:
     def distance(event: EventRow) -> float:
         return max(episode.start - event.unix_ms / 1000, event.unix_ms / 1000 - episode.start - MINUTE, 0)
 
-    near = [one for one in events if distance(one) <= EVENT_SECONDS and not one.kind.startswith(("alert.", "slo."))]
+    near = [row for row in events if distance(row) <= EVENT_SECONDS and not row.kind.startswith(("alert.", "slo."))]
     if not near:
         return episode
-    best = min(near, key=lambda one: (-one.severity, distance(one), one.event))
+    best = min(near, key=lambda row: (-row.severity, distance(row), row.event))
     return replace(episode, event=event_name(best.event), event_text=best.text[:EVENT_CHARACTERS_MAX])
 
 
-def _episodes(objective: Objective, rows: Sequence[TallyRow]) -> list[Episode]:
-    """Some requests are slow at all times. So their quarters count only where they miss the target."""
-    found: list[Episode] = []
+def _find_episodes(objective: Objective, rows: Sequence[TallyRow]) -> list[Episode]:
+    """Merges bad quarter hours into episodes.
+
+    Some requests are always slow, so for requests a quarter hour is bad only if it misses the target.
+    """
+    episodes: list[Episode] = []
     for row in rows:
         if row.bad <= (row.total * objective.allowed if objective.unit is Unit.REQUESTS else 0):
             continue
-        if found and row.first_bad - found[-1].end < QUARTER:
-            found[-1] = replace(found[-1], end=row.last_bad + MINUTE, bad=found[-1].bad + row.bad)
+        if episodes and row.first_bad - episodes[-1].end < QUARTER:
+            episodes[-1] = replace(episodes[-1], end=row.last_bad + MINUTE, bad=episodes[-1].bad + row.bad)
         else:
-            found.append(Episode(start=row.first_bad, end=row.last_bad + MINUTE, bad=row.bad))
-    return found
+            episodes.append(Episode(start=row.first_bad, end=row.last_bad + MINUTE, bad=row.bad))
+    return episodes
 
 
-def _days(starts: Sequence[int], rows: Sequence[TallyRow]) -> tuple[Day, ...]:
+def _sum_by_day(starts: Sequence[int], rows: Sequence[TallyRow]) -> tuple[Day, ...]:
     totals, bads = [0] * len(starts), [0] * len(starts)
     for row in rows if starts else ():
         day = bisect_right(starts, row.start) - 1
         totals[day] += row.total
         bads[day] += row.bad
-    return tuple(Day(start=at, total=total, bad=bad) for at, total, bad in zip(starts, totals, bads, strict=True))
+    return tuple(Day(start=start, total=total, bad=bad) for start, total, bad in zip(starts, totals, bads, strict=True))

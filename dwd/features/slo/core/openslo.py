@@ -26,32 +26,35 @@ _SPEC_KEYS = ("description", "service", "indicator", "timeWindow", "budgetingMet
 
 
 def read_objectives(source: str) -> tuple[Objective, ...]:
-    """Raises InvalidArgument slo.invalid, with the field `line`. It takes a while, so call it off the event loop."""
+    """Parses OpenSLO YAML. It is slow, so call it off the event loop.
+
+    Raises InvalidArgument slo.invalid, with the field `line`.
+    """
     import yaml  # noqa: PLC0415 - a node to which nothing is applied never loads it
 
     if len(source.encode()) > SOURCE_BYTES_MAX:
-        raise _flaw(1, f"an objectives file must be at most {SOURCE_BYTES_MAX} bytes")
+        raise _build_error(1, f"an objectives file must be at most {SOURCE_BYTES_MAX} bytes")
     try:
         documents = [_Part(node, "the document") for node in yaml.compose_all(source, yaml.SafeLoader)]
     except yaml.MarkedYAMLError as error:
-        raise _flaw(
+        raise _build_error(
             error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}"
         ) from None
     except (yaml.YAMLError, ValueError, OverflowError, RecursionError):
-        raise _flaw(1, "invalid YAML: nested too deeply, or contains non-text characters") from None
-    found: dict[str, Objective] = {}
+        raise _build_error(1, "invalid YAML: nested too deeply, or contains non-text characters") from None
+    objectives: dict[str, Objective] = {}
     for document in documents:
         if document.node.value == "":
             continue
         document.need("apiVersion").one_of(["openslo/v1"])
         if document.need("kind").one_of(["SLO", "Service"]) == "SLO":
-            objective = _objective(document)
-            if objective.name in found:
+            objective = _parse_objective(document)
+            if objective.name in objectives:
                 document.refuse(f"repeats the name {objective.name}")
-            if len(found) == APPLIED_MAX:
+            if len(objectives) == APPLIED_MAX:
                 document.refuse(f"exceeds the limit of {APPLIED_MAX} objectives")
-            found[objective.name] = objective
-    return tuple(found.values())
+            objectives[objective.name] = objective
+    return tuple(objectives.values())
 
 
 @frozen(kw_only=False)
@@ -62,21 +65,21 @@ class _Part:
     key: str
 
     def refuse(self, why: str) -> NoReturn:
-        raise _flaw(self.node.start_mark.line + 1, f"{self.key} {why}")
+        raise _build_error(self.node.start_mark.line + 1, f"{self.key} {why}")
 
     def fields(self, known: Collection[str] = ()) -> dict[str, _Part]:
-        """With `known`, other keys are refused: a misspelt one would otherwise change the objective in silence."""
+        """Returns a mapping's entries. If `known` is given, other keys are rejected, so that typos are noticed."""
         if self.node.id != "mapping":
             self.refuse("must be a mapping")
-        found: dict[str, _Part] = {}
+        entries: dict[str, _Part] = {}
         for name, value in self.node.value:
             key = _Part(name, "a key").text()
-            if key in found:
+            if key in entries:
                 _Part(name, self.key).refuse(f"has a duplicate key {key[:40]!r}")
             if known and key not in known:
                 _Part(name, self.key).refuse(f"has an unknown key {key[:40]!r}; valid keys are {', '.join(known)}")
-            found[key] = _Part(value, key)
-        return found
+            entries[key] = _Part(value, key)
+        return entries
 
     def need(self, key: str) -> _Part:
         return self.fields().get(key) or self.refuse(f"is missing {key}")
@@ -104,7 +107,7 @@ class _Part:
         return number if least <= number <= most else self.refuse(f"must be a number from {least:.8g} to {most:.8g}")
 
 
-def _objective(document: _Part) -> Objective:
+def _parse_objective(document: _Part) -> Objective:
     spec = document.need("spec")
     _check_accounting(spec)
     metric = spec.need("indicator").need("spec")
@@ -124,7 +127,7 @@ def _objective(document: _Part) -> Objective:
         *["class"] * (indicator is Indicator.LATENCY),
     ]
     bucket = measured.fields(keys).get("bucket")
-    target, bound = _aim(spec.need("objectives").only(), bounded=bounded)
+    target, bound = _parse_target(spec.need("objectives").only(), bounded=bounded)
     return Objective(
         name=document.need("metadata").need("name").like(_NAME, "up to 63 lowercase letters, digits and dashes"),
         indicator=indicator,
@@ -136,7 +139,7 @@ def _objective(document: _Part) -> Objective:
 
 
 def _check_accounting(spec: _Part) -> None:
-    """Every objective is kept over 30 days and by calendar month. A document may not ask for anything else."""
+    """Rejects any time window but a rolling 30 days, and any budgeting method but occurrences."""
     given = spec.fields(_SPEC_KEYS)
     if "budgetingMethod" in given:
         given["budgetingMethod"].one_of(["Occurrences"])
@@ -147,7 +150,7 @@ def _check_accounting(spec: _Part) -> None:
         window.need("isRolling").one_of(["true"])
 
 
-def _aim(aim: _Part, *, bounded: bool) -> tuple[float, float]:
+def _parse_target(aim: _Part, *, bounded: bool) -> tuple[float, float]:
     """Returns the target, and the bound in seconds."""
     given = aim.fields(["displayName", "target", "targetPercent", *["op", "value"] * bounded])
     if ("target" in given) == ("targetPercent" in given):
@@ -162,7 +165,7 @@ def _aim(aim: _Part, *, bounded: bool) -> tuple[float, float]:
     return target, aim.need("value").number(BOUND_SECONDS_MIN, BOUND_SECONDS_MAX)
 
 
-def _flaw(line: int, message: str) -> InvalidArgument:
+def _build_error(line: int, message: str) -> InvalidArgument:
     return InvalidArgument(
         "slo.invalid", f"line {line}: {message}", hint="see deploy/slo.yaml for an example", line=line
     )

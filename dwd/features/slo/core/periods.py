@@ -18,7 +18,7 @@ _MONTH = re.compile(r"(2[0-9]{3})-(0[1-9]|1[0-2])")
 
 @frozen
 class Period:
-    """It begins at `start` and ends before `end`. Its days are those of the time zone."""
+    """A time range that includes `start` and excludes `end`. Its days follow the time zone `zone`."""
 
     name: str
     start: int
@@ -29,10 +29,10 @@ class Period:
         """Returns the start of the period, and every midnight in it."""
         first = self.local(self.start).date()
         days = (first + timedelta(days=n) for n in range(1, (self.end - self.start) // DAY_SECONDS + 3))
-        return [self.start, *(at for day in days if self.start < (at := _midnight(day, self.zone)) < self.end)]
+        return [self.start, *(at for day in days if self.start < (at := _compute_midnight(day, self.zone)) < self.end)]
 
     def local(self, at: int) -> datetime:
-        return datetime.fromtimestamp(at, _zone(self.zone))
+        return datetime.fromtimestamp(at, _load_zone(self.zone))
 
 
 @frozen
@@ -51,13 +51,16 @@ def rolling(now: int, zone: str) -> Period:
 
 
 def calendar_month(month: str, zone: str, *, start: int | None = None) -> Period:
-    """`start` is where the month before was closed. So a change of the time zone loses no hour and doubles none."""
-    first, end = (_midnight(date.fromisoformat(f"{one}-01"), zone) for one in (month, shifted(month, 1)))
+    """Returns a month's period.
+
+    `start` is the end of the previous month's report, so a time zone change neither loses nor repeats an hour.
+    """
+    first, end = (_compute_midnight(date.fromisoformat(f"{name}-01"), zone) for name in (month, shifted(month, 1)))
     return Period(name=month, start=first if start is None else start, end=end, zone=zone)
 
 
 def month_at(now: int, zone: str) -> str:
-    return f"{datetime.fromtimestamp(now, _zone(zone)):%Y-%m}"
+    return f"{datetime.fromtimestamp(now, _load_zone(zone)):%Y-%m}"
 
 
 def month_named(text: str, now: int, zone: str) -> str:
@@ -76,12 +79,12 @@ def shifted(month: str, months: int) -> str:
     return f"{year:04}-{index + 1:02}"
 
 
-def _midnight(day: date, zone: str) -> int:
-    return int(datetime(day.year, day.month, day.day, tzinfo=_zone(zone)).timestamp())
+def _compute_midnight(day: date, zone: str) -> int:
+    return int(datetime(day.year, day.month, day.day, tzinfo=_load_zone(zone)).timestamp())
 
 
-def _zone(name: str) -> tzinfo:
-    """A report may have been stored by a node that knows more zones than this one."""
+def _load_zone(name: str) -> tzinfo:
+    """Returns the time zone, or UTC if it is unknown here. The node that stored a report may know more zones."""
     try:
         return ZoneInfo(name)
     except ZoneInfoNotFoundError:

@@ -9,7 +9,7 @@ from dwd.features.slo.core.periods import Exclusion, Period
 
 MET, MISSED, NO_DATA = "met", "missed", "no data"
 IN_BUDGET = "in budget"
-"""Nothing is met before its month is over."""
+"""Replaces MET until the month has ended."""
 
 
 @frozen
@@ -26,7 +26,7 @@ class Report:
 
     @property
     def standings(self) -> tuple[BudgetStatus, ...]:
-        return tuple(one.standing for one in self.explanations)
+        return tuple(explanation.standing for explanation in self.explanations)
 
     @property
     def verdict(self) -> str:

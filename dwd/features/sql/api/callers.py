@@ -11,7 +11,10 @@ from dwd.net.pki.peers import Peer
 
 
 def operator_requester(context: FeatureContext, peer: Peer) -> Requester:
-    """Must be called in the handler before its first yield. Raises PermissionDenied if the peer is not an operator."""
+    """Returns the requester for an operator's query. Raises PermissionDenied if the peer is not an operator.
+
+    The handler must call this before its first yield.
+    """
     role = context.role_of(peer)
 
     async def confirm() -> None:

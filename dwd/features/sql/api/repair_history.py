@@ -19,35 +19,40 @@ from dwd.pb.admin.v1 import heal_pb2_grpc
 
 
 async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    """Raises Unavailable if a node that the filter admits does not answer, or cannot give more than its first page."""
+    """Yields each node's repairs in pages.
+
+    Raises Unavailable if a node that matches the filter does not respond, or cannot go past its first page.
+    """
     (since, until), nodes = scan.period(), scan.ranges("node")
-    state = scan.only("state") if scan.only("state") in {one.value for one in RepairState} else ""
+    state = scan.only("state") if scan.only("state") in {known.value for known in RepairState} else ""
     for node in context.meta.view.topology().nodes:
-        asked = pb.ListRepairsRequest(local=True, state=state, bucket=scan.only("bucket"), limit=LIMIT_MAX)
-        asked.before_ms = until if holds(nodes, node.name) else since
-        while since < asked.before_ms:
-            repairs = (await _ask(context, node.node, node.name, asked)).repairs
+        request = pb.ListRepairsRequest(local=True, state=state, bucket=scan.only("bucket"), limit=LIMIT_MAX)
+        request.before_ms = until if holds(nodes, node.name) else since
+        while since < request.before_ms:
+            repairs = (await _fetch_repairs(context, node.node, node.name, request)).repairs
             # A full page may end among the repairs of one millisecond, so the next page has all of those.
             edge = repairs[-1].at_ms + 1 if len(repairs) == LIMIT_MAX else since
-            if edge >= asked.before_ms:  # a daemon of an earlier release gives its first page again and again
+            if edge >= request.before_ms:  # a daemon of an earlier release gives its first page again and again
                 raise upgrade_under_way()
-            yield [_row(one, node.name) for one in repairs if edge <= one.at_ms < asked.before_ms]
-            asked.before_ms = edge
+            yield [_to_row(repair, node.name) for repair in repairs if edge <= repair.at_ms < request.before_ms]
+            request.before_ms = edge
 
 
-async def _ask(context: FeatureContext, node: NodeId, name: str, asked: pb.ListRepairsRequest) -> pb.ListRepairsReply:
+async def _fetch_repairs(
+    context: FeatureContext, node: NodeId, name: str, request: pb.ListRepairsRequest
+) -> pb.ListRepairsReply:
     if node == context.node:
-        return await repairs_here(context, wanted_repairs(asked))
+        return await repairs_here(context, wanted_repairs(request))
     try:
         reply: pb.ListRepairsReply = await call_quickly(
-            heal_pb2_grpc.HealingStub(context.channels.to(node)).ListRepairs, asked
+            heal_pb2_grpc.HealingStub(context.channels.to(node)).ListRepairs, request
         )
     except DwError as error:
         raise silent([name]) from error
     return reply
 
 
-def _row(repair: pb.Repair, node: str) -> Row:
+def _to_row(repair: pb.Repair, node: str) -> Row:
     return {
         "time": repair.at_ms,
         "node": node,
@@ -60,8 +65,8 @@ def _row(repair: pb.Repair, node: str) -> Row:
         "reason": repair.reason or None,
         "margin": repair.margin,
         "decoded": repair.decoded,
-        "read_from": tuple(one.device for one in repair.read),
-        "written_to": tuple(one.device for one in repair.written),
+        "read_from": tuple(fragment.device for fragment in repair.read),
+        "written_to": tuple(fragment.device for fragment in repair.written),
         "read_bytes": repair.read_bytes,
         "written_bytes": repair.written_bytes,
         "waited_ms": repair.waited_ms,

@@ -37,8 +37,6 @@ SEE_ALL = RUNNING | {Role.AUDITOR}
 
 
 class SqlServicer(sql_pb2_grpc.SqlServicer):
-    """One a node."""
-
     def __init__(self, context: FeatureContext, queries: QueryService) -> None:
         self._context, self._queries = context, queries
 
@@ -53,29 +51,31 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
 
     async def ListQueries(self, request: pb.ListQueriesRequest, context: Context) -> pb.ListQueriesReply:
         peer, limit = peer_of(context), min(request.limit or LISTED_DEFAULT, HISTORY_MAX)
-        own, request.user = self._only_own(peer, SEE_ALL), caller_filter(request.user)
+        own, request.user = self._get_user_restriction(peer, SEE_ALL), caller_filter(request.user)
         if own and request.user not in {"", own}:
             return pb.ListQueriesReply()
         request.user = request.user or own
         entries = self._queries.history if request.ended else self._queries.under_way()
         wanted = [
-            one for one in entries if request.user in {"", one.user} and (one.techniques or not request.suspicious)
+            entry
+            for entry in entries
+            if request.user in {"", entry.user} and (entry.techniques or not request.suspicious)
         ]
-        found = [self._info(entry) for entry in wanted[-limit:]]
+        queries = [self._to_message(entry) for entry in wanted[-limit:]]
         answers, silent = await self._ask_others(peer, lambda stub: stub.ListQueries, request)
-        found += [query for answer in answers for query in answer.queries]
-        found.sort(key=lambda query: query.began_unix_ms)
-        return pb.ListQueriesReply(queries=found[-limit:], silent_nodes=silent)
+        queries += [query for answer in answers for query in answer.queries]
+        queries.sort(key=lambda query: query.began_unix_ms)
+        return pb.ListQueriesReply(queries=queries[-limit:], silent_nodes=silent)
 
     async def CancelQuery(self, request: pb.CancelQueryRequest, context: Context) -> pb.QueryInfo:
         peer = peer_of(context)
-        request.user = self._only_own(peer, RUNNING) or request.user
+        request.user = self._get_user_restriction(peer, RUNNING) or request.user
         if (entry := await self._queries.cancel(request.id, user=request.user)) is not None:
-            return self._info(entry)
+            return self._to_message(entry)
         answers, silent = await self._ask_others(peer, lambda stub: stub.CancelQuery, request)
         if answers:
-            found: pb.QueryInfo = answers[0]
-            return found
+            info: pb.QueryInfo = answers[0]
+            return info
         if silent:
             message = f"query not found, but it may be running on an unreachable node: {first_few(silent)}"
             raise Unavailable("sql.not_everywhere", message, hint="try again, or wait for the query to time out")
@@ -83,17 +83,20 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
         raise NotFound("sql.no_such_query", message, hint="run `dwctl sql running` to list queries")
 
     async def GetSqlUsage(self, request: pb.GetSqlUsageRequest, context: Context) -> pb.SqlUsage:
-        own = self._only_own(peer_of(context), SEE_ALL)
+        own = self._get_user_restriction(peer_of(context), SEE_ALL)
         charges = [
             pb.SqlCharge(day=day, user=user, queries=charge.queries, scanned_bytes=charge.scanned_bytes)
             for (day, user), charge in (await self._queries.usage.report(request.days or 1)).items()
             if own in {"", user}
         ]
-        charges.sort(key=lambda one: (one.day, -one.scanned_bytes, one.user))
+        charges.sort(key=lambda charge: (charge.day, -charge.scanned_bytes, charge.user))
         return pb.SqlUsage(charges=charges, daily_bytes=DAILY_BYTES.of(self._context.meta.view.topology()))
 
-    def _only_own(self, peer: Peer, roles: Collection[Role]) -> str:
-        """Returns the caller's account, unless they may deal with everybody's queries. A node asks for its caller."""
+    def _get_user_restriction(self, peer: Peer, roles: Collection[Role]) -> str:
+        """Returns the account to which the caller is restricted, or "" if it may access everyone's queries.
+
+        Nodes are not restricted, because they forward requests for their own callers.
+        """
         if peer.kind is PeerKind.NODE:
             return ""
         confined = scope_of(self._context.meta.view, peer.name, peer.key)
@@ -102,7 +105,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
     async def _ask_others(
         self, peer: Peer, method: Callable[[sql_pb2_grpc.SqlStub], Any], request: object
     ) -> tuple[list[Any], list[str]]:
-        """Returns the answers of the other nodes, and the names of those that gave none. Nodes pass nothing on."""
+        """Returns the other nodes' replies, and the names of unresponsive nodes. A node's call is not forwarded."""
         context = self._context
         answers: list[Any] = []
         silent: list[str] = []
@@ -123,5 +126,5 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             )
         return answers, sorted(silent)
 
-    def _info(self, entry: Entry) -> pb.QueryInfo:
+    def _to_message(self, entry: Entry) -> pb.QueryInfo:
         return pb.QueryInfo(node=node_name(self._context.meta.view.topology(), self._context.node), **asdict(entry))

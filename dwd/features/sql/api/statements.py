@@ -1,4 +1,4 @@
-"""Makes a statement of a message, and messages of the parts of its answer."""
+"""Converts gRPC requests to statements, and query results to gRPC replies."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ _ENCODINGS = (Encoding.JSON, Encoding.CSV, Encoding.ARROW)
 
 
 def statement_of(request: pb.RunQueryRequest) -> Statement:
-    """Raises InvalidArgument."""
+    """Converts a request to a statement. Raises InvalidArgument."""
     mode, encoding = request.mode or Mode.RUN, request.encoding or Encoding.JSON
     if mode not in tuple(Mode) or encoding not in _ENCODINGS or not request.timeout_seconds >= 0:
         hint = f"valid modes: {', '.join(Mode)}; valid encodings: {', '.join(_ENCODINGS)}"
         raise InvalidArgument("sql.invalid_request", "invalid mode, encoding or timeout", hint=hint)
     if (
         len(request.parameters) > VALUES_MAX
-        or sum(1 + len(one.items) for one in request.parameters.values()) > VALUES_MAX
+        or sum(1 + len(value.items) for value in request.parameters.values()) > VALUES_MAX
     ):
         message = f"the parameters contain more than {VALUES_MAX} values"
         raise Failure.TOO_LONG.error(message, hint="store a long list as an object and join with it")
     return Statement(
         text=request.text,
-        parameters={name: _value(name, value) for name, value in request.parameters.items()},
+        parameters={name: _parse_value(name, value) for name, value in request.parameters.items()},
         mode=Mode(mode),
         encoding=Encoding(encoding),
         timeout_seconds=request.timeout_seconds or None,
@@ -43,7 +43,9 @@ def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
     """Yields one message, or several for a batch that is too large for one."""
     match part:
         case Head():
-            yield pb.RunQueryReply(head=pb.QueryHead(columns=_named(part.columns), parameters=_named(part.parameters)))
+            yield pb.RunQueryReply(
+                head=pb.QueryHead(columns=_encode_columns(part.columns), parameters=_encode_columns(part.parameters))
+            )
         case Batch():
             for start in range(0, len(part.data), CHUNK_BYTES):
                 yield pb.RunQueryReply(rows=pb.QueryRows(data=part.data[start : start + CHUNK_BYTES]))
@@ -63,11 +65,11 @@ def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
             assert_never(part)
 
 
-def _value(name: str, value: pb.SqlValue) -> Value:
+def _parse_value(name: str, value: pb.SqlValue) -> Value:
     if value.type == LIST:
         return tuple(typed_value(name, item.type or "text", item.value) for item in value.items)
     return typed_value(name, value.type or "text", value.value)
 
 
-def _named(columns: Iterable[Column]) -> list[pb.SqlColumn]:
+def _encode_columns(columns: Iterable[Column]) -> list[pb.SqlColumn]:
     return [pb.SqlColumn(name=column.name, type=column.type) for column in columns]

@@ -26,8 +26,6 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
-    """Each node has one."""
-
     def __init__(self, context: FeatureContext, queries: Queries) -> None:
         self._context, self._queries = context, queries
 
@@ -37,22 +35,22 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
             request.name, request.pattern, request.format, request.comment, taken=taken, options=request.options
         )
         if self._views.tells_columns(view):
-            view = replace(view, columns=await self._columns(requester, view))
-        kept = await self._views.create(view, replacing=request.replace, by=requester.request.who)
-        return _info(kept, kept.view.columns)
+            view = replace(view, columns=await self._infer_columns(requester, view))
+        stored = await self._views.create(view, replacing=request.replace, by=requester.request.who)
+        return _to_message(stored, stored.view.columns)
 
     async def ListViews(self, request: pb.ListViewsRequest, context: Context) -> pb.ListViewsReply:
-        return pb.ListViewsReply(views=[_info(kept, ()) for kept in await self._views.all()])
+        return pb.ListViewsReply(views=[_to_message(stored, ()) for stored in await self._views.all()])
 
     async def GetView(self, request: pb.GetViewRequest, context: Context) -> pb.SqlView:
-        requester, kept = operator_requester(self._context, peer_of(context)), await self._views.find(request.name)
-        return _info(kept, (await self._views.as_seen(requester, kept.view)).columns)
+        requester, stored = operator_requester(self._context, peer_of(context)), await self._views.find(request.name)
+        return _to_message(stored, (await self._views.as_seen(requester, stored.view)).columns)
 
     async def DropView(self, request: pb.DropViewRequest, context: Context) -> pb.DropViewReply:
         await self._views.drop(request.name, by=str(peer_of(context)))
         return pb.DropViewReply()
 
-    async def _columns(self, requester: Requester, view: View) -> tuple[Column, ...]:
+    async def _infer_columns(self, requester: Requester, view: View) -> tuple[Column, ...]:
         values = (view.pattern, view.format, *(value for _, value in view.options))
         parameters = {str(number): value for number, value in enumerate(values, 1)}
         options = "".join(f", {identifier(name)} => ?" for name, _ in view.options)
@@ -67,14 +65,14 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
         return Views(self._context.meta, self._context.regions.objects, self._context.clock)
 
 
-def _info(kept: KeptView, columns: tuple[Column, ...]) -> pb.SqlView:
+def _to_message(stored: KeptView, columns: tuple[Column, ...]) -> pb.SqlView:
     return pb.SqlView(
-        name=kept.view.name,
-        pattern=kept.view.pattern,
-        format=kept.view.format,
-        options={name: option_text(value) for name, value in kept.view.options},
-        comment=kept.view.comment,
-        columns=[pb.SqlView.Column(name=one.name, type=one.type) for one in columns],
-        created_by=kept.created_by,
-        created_unix_ms=kept.created_unix_ms,
+        name=stored.view.name,
+        pattern=stored.view.pattern,
+        format=stored.view.format,
+        options={name: option_text(value) for name, value in stored.view.options},
+        comment=stored.view.comment,
+        columns=[pb.SqlView.Column(name=column.name, type=column.type) for column in columns],
+        created_by=stored.created_by,
+        created_unix_ms=stored.created_unix_ms,
     )

@@ -1,4 +1,4 @@
-"""What a query answers: one Head, its Batches, then one Summary. Progress may come at any time before that."""
+"""Defines a query's result stream: one Head, any Batches, then one Summary. Progress may precede any of them."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Progress:
 
 @frozen
 class Summary:
-    """The result is complete. Rows that no summary follows are not a result."""
+    """Marks a complete result. Without it, the preceding rows are not a valid result."""
 
     rows: int
     scanned_bytes: int

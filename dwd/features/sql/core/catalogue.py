@@ -24,7 +24,7 @@ class Table:
 
 @frozen
 class View:
-    """A name for files. It grants nothing: its files are read with the rights of whoever asks."""
+    """A named pattern of files. It grants no access, because the files are read with the caller's rights."""
 
     name: str
     pattern: str
@@ -50,7 +50,7 @@ class Catalogue:
 
     @property
     def sources(self) -> tuple[Table | View, ...]:
-        """The tables come last, so they win where a view has the same name."""
+        """All views and tables. Tables come last, so they override views of the same name."""
         return (*self.views, *self.tables)
 
 

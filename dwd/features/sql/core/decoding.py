@@ -28,12 +28,12 @@ _ZERO_BYTES = {"utf-16-le": re.compile(rb"(?:[^\0]\0){2}"), "utf-16-be": re.comp
 def codec_named(name: str) -> str | None:
     """Returns Python's name of a supported encoding."""
     try:
-        found = codecs.lookup(name).name
+        canonical = codecs.lookup(name).name
     except (LookupError, ValueError, OSError):
         return None
-    if found == "iso8859-1":  # as in browsers: where the two differ, it has only control characters
+    if canonical == "iso8859-1":  # as in browsers: where the two differ, it has only control characters
         return "cp1252"
-    return found if found in _DECODERS else None
+    return canonical if canonical in _DECODERS else None
 
 
 def decoded(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool) -> Iterator[bytes]:
@@ -43,19 +43,22 @@ def decoded(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool)
     """
     first = next(chunks, b"")
     mark = next(filter(first.startswith, _MARKS), b"")
-    name = _MARKS.get(mark) or _unmarked_encoding(first, encoding)
+    name = _MARKS.get(mark) or _detect_encoding(first, encoding)
     first = first[len(mark) :]
     if name != "utf-8":
-        yield from _transcoded(chain([first], filter(None, chunks), [b""]), path, name)
+        yield from _transcode(chain([first], filter(None, chunks), [b""]), path, name)
         return
     if not lenient:
-        next(_transcoded(iter([first]), path, name))
+        next(_transcode(iter([first]), path, name))
     yield first
     yield from chunks
 
 
-def _unmarked_encoding(head: bytes, stated: str) -> str:
-    """Recognizes Unicode whatever the option says, so that one pattern may match it together with a code page."""
+def _detect_encoding(head: bytes, stated: str) -> str:
+    """Picks the encoding of a file without a byte order mark.
+
+    Detected Unicode overrides a stated code page, so one pattern can match files of both kinds.
+    """
     if stated.endswith(("-le", "-be")):
         return stated
     if name := next((name for name, zeros in _ZERO_BYTES.items() if zeros.match(head)), None):
@@ -65,8 +68,8 @@ def _unmarked_encoding(head: bytes, stated: str) -> str:
     return _WITHOUT_MARK.get(stated, stated)
 
 
-def _transcoded(chunks: Iterator[bytes], path: str, name: str) -> Iterator[bytes]:
-    """An empty chunk marks the end of the file."""
+def _transcode(chunks: Iterator[bytes], path: str, name: str) -> Iterator[bytes]:
+    """Converts the chunks to UTF-8. An empty chunk marks the end of the file."""
     decoder, line = _DECODERS[name](), 1
     for chunk in chunks:
         try:

@@ -172,17 +172,17 @@ def sqlstate(error: DwError) -> str:
 
 def position(error: DwError) -> int:
     """Returns the character of the caller's text that an error points at, counted from 1, or 0."""
-    found = error.fields.get("position")
-    return found if isinstance(found, int) and found > 0 else 0
+    offset = error.fields.get("position")
+    return offset if isinstance(offset, int) and offset > 0 else 0
 
 
 def stale_table(table: str, verb: str) -> Unavailable:
-    """A result has no place for a warning, so a table that may lack its newest rows is refused."""
+    """Returns the error for a table that may lack its newest rows, since a result cannot carry a warning."""
     message = f"table {table} may be missing its newest rows because its group has no quorum"
     return Unavailable("sql.stale_table", message, hint=f"run `{verb}` to see this node's data and its age")
 
 
 def silent(nodes: Sequence[str]) -> Unavailable:
-    """Refuses a table whose rows lie on silent nodes. A sum without their rows would look like one over all nodes."""
+    """Returns the error for rows on unreachable nodes. A partial sum would look like one over all nodes."""
     hint = f"start those nodes, or exclude their rows: add node <> '{nodes[0]}'"
     return Unavailable("sql.node_silent", f"some rows are stored on unreachable nodes: {first_few(nodes)}", hint=hint)

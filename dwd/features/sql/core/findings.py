@@ -1,4 +1,4 @@
-"""What the injection watch found in a statement."""
+"""Defines the findings of SQL injection detection."""
 
 from __future__ import annotations
 

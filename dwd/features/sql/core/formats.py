@@ -25,12 +25,12 @@ _SUFFIXES = {
 
 def format_named(name: str) -> Format | None:
     """Returns the format of this name, in any case."""
-    return next((one for one in Format if one == name.lower()), None)
+    return next((form for form in Format if form == name.lower()), None)
 
 
 def format_of(key: str) -> Format | None:
-    """Returns what the suffix of a key or a pattern says. A suffix of compression may follow that of CSV and JSON."""
+    """Returns the format of a key or pattern by its suffix. CSV and JSON may also have a compression suffix."""
     compressed = key.endswith(_COMPRESSED)
     name = (key.rpartition(".")[0] if compressed else key).lower()
-    found = next((one for one, suffixes in _SUFFIXES.items() if name.endswith(suffixes)), None)
-    return None if compressed and found is Format.PARQUET else found
+    detected = next((form for form, suffixes in _SUFFIXES.items() if name.endswith(suffixes)), None)
+    return None if compressed and detected is Format.PARQUET else detected

@@ -89,7 +89,7 @@ class Protection(StrEnum):
 
 @frozen
 class Ready:
-    """A worker says this before it has seen anything of a caller, so the daemon may believe it."""
+    """A worker's first message. It precedes any caller input, so the daemon can trust it."""
 
     process: int
     protections: frozenset[Protection]
@@ -106,7 +106,7 @@ class WorkerTask:
 
 @frozen
 class Findings:
-    """What the injection watch found. The daemon serves no lane until it has judged them."""
+    """The results of injection detection. The daemon serves no data socket until it has evaluated them."""
 
     findings: tuple[InjectionFinding, ...]
 

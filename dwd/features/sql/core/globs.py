@@ -52,72 +52,72 @@ class Glob:
     """The hidden names that the pattern asks for."""
 
     def matches(self, key: str) -> bool:
-        """Returns whether a key that begins with the prefix is one of the files. The marker of a folder is none."""
+        """Returns whether a key that starts with the prefix matches. Folder markers never do."""
         return self.rest is not None and not key.endswith("/") and self.rest.matches(key[len(self.prefix) :])
 
     def hides(self, key: str) -> bool:
-        """Returns whether a matching key has a marker's name that only a wildcard stands for."""
+        """Returns whether a matching key has a marker name, such as `_SUCCESS`, that the pattern does not ask for."""
         names = filter(_MARKER.fullmatch, _HIDDEN.findall(key, self.prefix.rfind("/") + 1))
         return any(self.named is None or not self.named.matches(name) for name in names)
 
 
 def with_literal_brackets(pattern: str) -> str:
-    """Returns the pattern that takes the brackets of this one for characters of the key, as in `report[1].csv`."""
-    return _BRACKET.sub(lambda found: found[1] or "[[]", pattern)
+    """Escapes the pattern's brackets so that they match literally, as in `report[1].csv`."""
+    return _BRACKET.sub(lambda match: match[1] or "[[]", pattern)
 
 
 def parse_glob(pattern: str) -> Glob:
-    """Raises InvalidArgument sql.invalid_read."""
-    scheme = next((one for one in SCHEMES if pattern.startswith(one)), "")
+    """Parses a pattern that starts with a bucket name. Raises InvalidArgument sql.invalid_read."""
+    scheme = next((known for known in SCHEMES if pattern.startswith(known)), "")
     bucket, _, keys = pattern.removeprefix(scheme).partition("/")
     try:
         BUCKET_NAME.check(bucket)
     except InvalidArgument:
-        raise _invalid(pattern, "it must start with a bucket name without wildcards") from None
+        raise _build_error(pattern, "it must start with a bucket name without wildcards") from None
     if not keys:
-        raise _invalid(pattern, "it has a bucket but no key")
+        raise _build_error(pattern, "it has a bucket but no key")
     try:
         KEY.check(keys)
     except InvalidArgument:
-        raise _invalid(pattern, "a key must be at most 1,024 bytes of UTF-8 without NUL bytes") from None
+        raise _build_error(pattern, "a key must be at most 1,024 bytes of UTF-8 without NUL bytes") from None
     tokens = list(_TOKEN.finditer(keys))
-    plain = next((at for at, token in enumerate(tokens) if _character(token) is None), len(tokens))
-    prefix, wild = "".join(_character(token) or "" for token in tokens[:plain]), tokens[plain:]
+    plain = next((index for index, token in enumerate(tokens) if _get_literal(token) is None), len(tokens))
+    prefix, wild = "".join(_get_literal(token) or "" for token in tokens[:plain]), tokens[plain:]
     if not wild:
         return Glob(bucket=bucket, prefix=prefix)
     folder_end = keys.rfind("/", 0, wild[0].start()) + 1
     try:
-        rest = Pattern("(?s)" + "".join(map(_expression, wild)))
-        hidden = ["".join(map(_expression, _TOKEN.finditer(name))) for name in _HIDDEN.findall(keys, folder_end)]
+        rest = Pattern("(?s)" + "".join(map(_to_regex, wild)))
+        hidden = ["".join(map(_to_regex, _TOKEN.finditer(name))) for name in _HIDDEN.findall(keys, folder_end)]
         named = Pattern("(?s)" + "|".join(hidden)) if hidden else None
     except InvalidArgument:
-        raise _invalid(pattern, "it has too many wildcards or a reversed range") from None
+        raise _build_error(pattern, "it has too many wildcards or a reversed range") from None
     deep = any(token["folders"] or "/" in token[0] for token in wild)
     return Glob(bucket=bucket, prefix=prefix, rest=rest, deep=deep, named=named)
 
 
-def _character(token: re.Match[str]) -> str | None:
+def _get_literal(token: re.Match[str]) -> str | None:
     """Returns the one character that a token stands for, or None for a wildcard."""
     if token.lastgroup is None:
         return token[0]
     return token["set"] if token["set"] and len(token["set"]) == 1 else None
 
 
-def _expression(token: re.Match[str]) -> str:
-    if (character := _character(token)) is not None:
-        return _escaped(character)
+def _to_regex(token: re.Match[str]) -> str:
+    if (character := _get_literal(token)) is not None:
+        return _escape(character)
     if token["folders"]:
         return "(?:.*/)?" if token[0].endswith("/") else ".*"
     if not token["set"]:
         return "[^/]*" if token["any"] else "[^/]"
     ranges = _RANGE.findall(token["set"].removeprefix("!"))
-    members = "".join(_escaped(first) + (last and f"-{_escaped(last)}") for first, last in ranges)
+    members = "".join(_escape(first) + (last and f"-{_escape(last)}") for first, last in ranges)
     return f"[^/{members}]" if token["set"].startswith("!") else f"[{members}]"
 
 
-def _escaped(character: str) -> str:
+def _escape(character: str) -> str:
     return f"\\{character}" if character.isascii() and not character.isalnum() else character
 
 
-def _invalid(pattern: str, why: str) -> DwError:
+def _build_error(pattern: str, why: str) -> DwError:
     return Failure.INVALID_READ.error(f"invalid file pattern {pattern[:100]!r}: {why}")

@@ -2,7 +2,7 @@
 
     page:    u32 rows | for each column: u32 length | cells, parted by FF           numbers are big-endian
     cell:    FE for NULL; else the value as UTF-8
-    values:  a time is its Unix milliseconds; a truth is 0 or 1; a list has FD before each item;
+    values:  a time is its Unix milliseconds; a boolean is 0 or 1; a list has FD before each item;
              a map is the list of its keys and values in turn
 
 A column with a single cell has that value in every row. UTF-8 never holds the bytes FD, FE and FF.
@@ -26,28 +26,28 @@ Row: TypeAlias = Mapping[str, Cell]
 
 
 def join_page(rows: int, columns: Iterable[bytes]) -> bytes:
-    return b"".join((_NUMBER.pack(rows), *chain.from_iterable((_NUMBER.pack(len(one)), one) for one in columns)))
+    return b"".join((_NUMBER.pack(rows), *chain.from_iterable((_NUMBER.pack(len(data)), data) for data in columns)))
 
 
 def split_page(page: bytes) -> tuple[int, list[bytes]]:
     """Returns the number of rows, and the columns."""
-    (rows,), at, columns = _NUMBER.unpack_from(page), _NUMBER.size, []
-    while at < len(page):
-        start = at + _NUMBER.size
-        at = start + _NUMBER.unpack_from(page, at)[0]
-        columns.append(page[start:at])
+    (rows,), offset, columns = _NUMBER.unpack_from(page), _NUMBER.size, []
+    while offset < len(page):
+        start = offset + _NUMBER.size
+        offset = start + _NUMBER.unpack_from(page, offset)[0]
+        columns.append(page[start:offset])
     return rows, columns
 
 
 def page_of(rows: Iterable[Row], columns: Sequence[str]) -> Work[bytes]:
-    """Makes a page of some columns of rows, or no bytes of none. What a row lacks is NULL."""
+    """Encodes the given columns as a page, or returns b"" if there are no rows. Missing values become NULL."""
     cells: list[bytes] = []
     for row in rows:
         cells += [cell(row.get(column)) for column in columns]
         if len(cells) % CELLS_A_PIECE < len(columns):
             yield
     width = len(columns)
-    return join_page(len(cells) // width, (BETWEEN.join(cells[at::width]) for at in range(width))) if cells else b""
+    return join_page(len(cells) // width, (BETWEEN.join(cells[i::width]) for i in range(width))) if cells else b""
 
 
 def cell(value: Cell) -> bytes:

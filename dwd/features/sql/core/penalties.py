@@ -22,7 +22,7 @@ PAUSE_SECONDS_MAX = 10.0
 EXCESS_MAX = 30
 """A score rises no further above what is allowed, so every penalty ends five minutes after the last failure."""
 SCORES_MAX = 10_000
-"""Beyond so many, the score that rose longest ago is forgotten."""
+"""Above this many scores, the least recently raised one is dropped."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -47,7 +47,7 @@ class Penalties:
 
     def fail(self, user: str, address: str, now: float, *, allowed: int, weight: int = 1) -> None:
         """Counts a query that failed through its caller's fault."""
-        for name, free in _names(user, address, allowed):
+        for name, free in _list_score_limits(user, address, allowed):
             score = self._scores.pop(name, None) or _Score(zero_at=now, started_at=now)
             score.zero_at = now + FORGIVEN_SECONDS * min(score.value(now) + weight, free + EXCESS_MAX)
             score.started_at = max(score.started_at, now)
@@ -56,21 +56,25 @@ class Penalties:
             self._scores.popitem(last=False)
 
     def delay(self, user: str, address: str, now: float, *, allowed: int) -> float:
-        """Returns how long a query must wait. Up to PAUSE_SECONDS_MAX, that start is then taken."""
+        """Returns how long a query must wait, and reserves that start time unless it exceeds PAUSE_SECONDS_MAX."""
         if user not in self._scores or self._scores[user].value(now) <= min(TYPOS, allowed):
             return 0.0
-        scores = [(self._scores[name], free) for name, free in _names(user, address, allowed) if name in self._scores]
+        scores = [
+            (self._scores[name], free)
+            for name, free in _list_score_limits(user, address, allowed)
+            if name in self._scores
+        ]
         excesses = [(score, excess) for score, free in scores if (excess := score.value(now) - free) > 0]
-        delay = max([0.0, *(score.started_at - now + _pause(excess) for score, excess in excesses)])
+        delay = max([0.0, *(score.started_at - now + _compute_pause(excess) for score, excess in excesses)])
         if delay <= PAUSE_SECONDS_MAX:
             for score, _ in excesses:
                 score.started_at = now + delay
         return delay
 
 
-def _names(user: str, address: str, allowed: int) -> tuple[tuple[str, int], ...]:
+def _list_score_limits(user: str, address: str, allowed: int) -> tuple[tuple[str, int], ...]:
     return (user, allowed), (f"address/{address}", allowed * ADDRESS_TIMES)
 
 
-def _pause(excess: float) -> float:
+def _compute_pause(excess: float) -> float:
     return min(PAUSE_SECONDS_MAX, PAUSE_SECONDS_MIN * math.exp2(min(excess, EXCESS_MAX) - 1))

@@ -56,17 +56,17 @@ def time_of(value: bytes) -> int:
 
 
 def united(ranges: Iterable[Range]) -> Ranges:
-    found: list[Range] = []
-    for first, end in sorted(one for one in ranges if one.first < one.end):
-        if found and first <= found[-1].end:
-            found[-1] = Range(found[-1].first, max(end, found[-1].end))
+    merged: list[Range] = []
+    for first, end in sorted(span for span in ranges if span.first < span.end):
+        if merged and first <= merged[-1].end:
+            merged[-1] = Range(merged[-1].first, max(end, merged[-1].end))
         else:
-            found.append(Range(first, end))
-    return tuple(found)
+            merged.append(Range(first, end))
+    return tuple(merged)
 
 
 def complement(ranges: Ranges) -> Ranges:
-    return united(map(Range, (b"", *(one.end for one in ranges)), (*(one.first for one in ranges), LAST)))
+    return united(map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST)))
 
 
 def common(left: Ranges, right: Ranges) -> Ranges:
@@ -75,5 +75,5 @@ def common(left: Ranges, right: Ranges) -> Ranges:
 
 def holds(ranges: Ranges, text: str) -> bool:
     value = text.encode()
-    at = bisect_right(ranges, (value, LAST))
-    return at > 0 and value < ranges[at - 1].end
+    index = bisect_right(ranges, (value, LAST))
+    return index > 0 and value < ranges[index - 1].end

@@ -22,13 +22,13 @@ class _Kind:
     convert: Callable[[Value], object]
 
 
-def _texts(value: Value) -> list[Value] | None:
-    fits = isinstance(value, tuple) and bool(value) and all(isinstance(one, str) for one in value)
+def _convert_strings(value: Value) -> list[Value] | None:
+    fits = isinstance(value, tuple) and bool(value) and all(isinstance(item, str) for item in value)
     return list(value) if fits and isinstance(value, tuple) else None
 
 
-def _types(value: Value) -> dict[Value, Value] | None:
-    pairs = [_texts(one) or [] for one in value] if isinstance(value, tuple) else []
+def _convert_types(value: Value) -> dict[Value, Value] | None:
+    pairs = [_convert_strings(item) or [] for item in value] if isinstance(value, tuple) else []
     return {pair[0]: pair[1] for pair in pairs} if {len(pair) for pair in pairs} == {2} else None
 
 
@@ -49,8 +49,8 @@ def _short_text(bytes_max: int) -> Callable[[Value], str | None]:
 _FLAG = _Kind("true or false", lambda value: value if isinstance(value, bool) else None)
 _NUMBER = _Kind("an integer", lambda value: value if type(value) is int else None)
 _TEXT = _Kind("a text", lambda value: value if isinstance(value, str) else None)
-_TEXTS = _Kind("a list of strings", lambda value: [value] if isinstance(value, str) else _texts(value))
-_TYPES = _Kind("names with their types, such as {'day': 'DATE'}", _types)
+_TEXTS = _Kind("a list of strings", lambda value: [value] if isinstance(value, str) else _convert_strings(value))
+_TYPES = _Kind("names with their types, such as {'day': 'DATE'}", _convert_types)
 _COUNT = _Kind("a non-negative integer", lambda value: value if type(value) is int and value >= 0 else None)
 _ROWS = _Kind(
     "a number of rows, or -1 for all",
@@ -64,8 +64,8 @@ _COMPRESSION = _Kind(
     _one_of("auto", "auto_detect", "infer", "none", "uncompressed", "", "gzip", "zstd"),
 )
 
-_OF_ALL = {"filename": _FLAG, "hive_partitioning": _FLAG, "hive_types": _TYPES, "union_by_name": _FLAG}
-_OF_TEXT = _OF_ALL | {
+_COMMON_OPTIONS = {"filename": _FLAG, "hive_partitioning": _FLAG, "hive_types": _TYPES, "union_by_name": _FLAG}
+_TEXT_OPTIONS = _COMMON_OPTIONS | {
     "columns": _TYPES,
     "compression": _COMPRESSION,
     "dateformat": _TEXT,
@@ -75,10 +75,10 @@ _OF_TEXT = _OF_ALL | {
     "timestampformat": _TEXT,
 }
 OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
-    Format.PARQUET: _OF_ALL
+    Format.PARQUET: _COMMON_OPTIONS
     | dict.fromkeys(("binary_as_string", "file_row_number", "ignore_table_log", "round_decimals"), _FLAG),
-    Format.JSON: _OF_TEXT | {"maximum_depth": _NUMBER, "maximum_object_size": _NUMBER},
-    Format.CSV: _OF_TEXT
+    Format.JSON: _TEXT_OPTIONS | {"maximum_depth": _NUMBER, "maximum_object_size": _NUMBER},
+    Format.CSV: _TEXT_OPTIONS
     | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)
     | {"delim": _DELIMITER, "sep": _DELIMITER, "decimal_separator": _Kind("'.' or ','", _one_of(".", ","))}
     | dict.fromkeys(("all_varchar", "header", "normalize_names", "null_padding", "strict_mode"), _FLAG)

@@ -39,24 +39,24 @@ class Scan:
     named: tuple[str, ...] = ()
     """The buckets that the statement names. S3 does not tell a user which buckets of others they may list."""
     distinct: bool = False
-    """It does not matter to the query how often a row comes."""
+    """True if the query ignores duplicate rows."""
 
     def ranges(self, column: str) -> Ranges:
         return ranges_of(self.filter, column)
 
     def only(self, column: str) -> str:
-        """Returns the one text that the filter admits in a column, or an empty one."""
-        found = self.ranges(column)
-        return found[0].prefix if len(found) == 1 and found[0].is_point else ""
+        """Returns the value if the filter allows exactly one in this column, and "" otherwise."""
+        allowed = self.ranges(column)
+        return allowed[0].prefix if len(allowed) == 1 and allowed[0].is_point else ""
 
     def period(self) -> tuple[int, int]:
         """Returns the first Unix millisecond that the filter admits in `time`, and the first one after the last."""
-        found = self.ranges("time")
-        return (time_of(found[0].first), time_of(found[-1].end)) if found else (0, 0)
+        allowed = self.ranges("time")
+        return (time_of(allowed[0].first), time_of(allowed[-1].end)) if allowed else (0, 0)
 
 
 def ranges_of(cases: Iterable[Case], column: str) -> Ranges:
-    return united(one for case in cases for one in case.get(column, ALL))
+    return united(span for case in cases for span in case.get(column, ALL))
 
 
 def count_ranges(cases: Filter) -> int:
@@ -87,10 +87,10 @@ def encode_scan(scan: Scan) -> bytes:
 
 
 def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
-    """Takes any bytes. Raises a DwError unless they ask for columns of one of these tables, within the bounds."""
+    """Decodes an untrusted scan request. Raises DwError unless it fits one of the tables and the limits."""
     try:
         name, columns, cases, named, distinct = json.loads(request)
-        table = {one.name: one for one in tables}[name]
+        table = {entry.name: entry for entry in tables}[name]
         known = {column.name for column in table.columns}
         if (
             0 < len(columns) == len(known.intersection(columns))
@@ -100,15 +100,17 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
             and len(named) <= NAMED_MAX
             and all(map(may_be_bucket, named))
         ):
-            made = tuple({column: united(map(_range, ranges)) for column, ranges in case.items()} for case in cases)
-            return Scan(table=name, columns=tuple(columns), filter=made, named=tuple(named), distinct=bool(distinct))
+            parsed = tuple(
+                {column: united(map(_decode_range, ranges)) for column, ranges in case.items()} for case in cases
+            )
+            return Scan(table=name, columns=tuple(columns), filter=parsed, named=tuple(named), distinct=bool(distinct))
     except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         pass
     raise Failure.INTERNAL.error("the worker requested an invalid scan")
 
 
-def _range(written: list[str]) -> Range:
-    found = Range(*map(bytes.fromhex, written))
-    if max(map(len, found)) > VALUE_BYTES_MAX:
-        raise ValueError(found)
-    return found
+def _decode_range(written: list[str]) -> Range:
+    decoded = Range(*map(bytes.fromhex, written))
+    if max(map(len, decoded)) > VALUE_BYTES_MAX:
+        raise ValueError(decoded)
+    return decoded

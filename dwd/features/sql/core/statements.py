@@ -1,4 +1,4 @@
-"""What a caller asks for."""
+"""Defines a SQL statement with its options and resource limits."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class Statement:
 
     @property
     def semantics(self) -> Dialect:
-        """Whose meaning the expressions have. A PostgreSQL session can choose DuckDB's, and keeps its catalogue."""
+        """The dialect that evaluates expressions. A PostgreSQL session can choose DuckDB's and keep its catalog."""
         return Dialect(self.settings.get(DIALECT_SETTING, self.dialect).casefold())
 
 
@@ -118,7 +118,7 @@ class Limits:
     rows: int = 1_000_000
     scanned_bytes: int = 64 << 30
     sandbox_required: bool = True
-    """It is given to no worker that could open the daemon's files."""
+    """If set, the query never runs in a worker that could open the daemon's files."""
 
     def seconds_for(self, statement: Statement) -> float:
         return min(self.seconds, statement.timeout_seconds or self.seconds)

@@ -1,4 +1,4 @@
-"""Recognises Delta Lake, Iceberg and Hudi tables by the keys of their logs.
+"""Recognizes Delta Lake, Iceberg and Hudi tables by the keys of their logs.
 
 Such a table keeps the files of deleted and updated rows until it is cleaned up. Only its log says which are current.
 """
@@ -26,9 +26,9 @@ class TableLogs:
 
     def see(self, key: str) -> None:
         for log, kind in LOG_PREFIXES.items():
-            at = f"/{key}".find(f"/{log}")
-            if at >= 0 and (kind != "Iceberg" or key.endswith(".avro")):
-                self._tables[key[:at]] = log
+            offset = f"/{key}".find(f"/{log}")
+            if offset >= 0 and (kind != "Iceberg" or key.endswith(".avro")):
+                self._tables[key[:offset]] = log
 
     def see_folder(self, folder: str) -> None:
         """Takes a common prefix of a listing, whose keys the listing does not show."""
@@ -37,7 +37,7 @@ class TableLogs:
 
     def to_search(self, prefix: str) -> list[str]:
         """Returns the prefixes of logs that a listing of this prefix has not shown. It returns each one once."""
-        folders = [one for one in list(_folders(prefix))[:DEPTH_MAX] if one not in self._searched]
+        folders = [folder for folder in list(_walk_parents(prefix))[:DEPTH_MAX] if folder not in self._searched]
         self._searched.update(folders)
         return [
             folder + log
@@ -48,13 +48,13 @@ class TableLogs:
 
     def table_of(self, key: str) -> str:
         """Describes the table that a data file belongs to. Returns nothing for other keys, and for the log's own."""
-        for folder in _folders(key) if self._tables else ():
+        for folder in _walk_parents(key) if self._tables else ():
             if (log := self._tables.get(folder)) and not key.startswith(folder + log):
                 return f"the {LOG_PREFIXES[log]} table {self._bucket}/{folder}"
         return ""
 
 
-def _folders(key: str) -> Iterator[str]:
+def _walk_parents(key: str) -> Iterator[str]:
     """Yields the folders of a key, from the nearest to the top of the bucket."""
     end = len(key)
     while (end := key.rfind("/", 0, end)) >= 0:

@@ -11,8 +11,8 @@ TIME, LIST, MAP = "TIMESTAMP WITH TIME ZONE", "VARCHAR[]", "MAP(VARCHAR, VARCHAR
 
 def table(name: str, comment: str, *columns: tuple[str, str, str], pushed_down: tuple[str, ...] = ()) -> Table:
     """Declares a table. Each column is a name, a type and a comment."""
-    made = tuple(Column(name=column, type=kind, comment=words) for column, kind, words in columns)
-    return Table(name=name, columns=made, comment=comment, pushed_down=pushed_down)
+    declared = tuple(Column(name=column, type=kind, comment=words) for column, kind, words in columns)
+    return Table(name=name, columns=declared, comment=comment, pushed_down=pushed_down)
 
 
 _NAMES = (
