@@ -57,7 +57,8 @@ def summary(report: Report) -> str:
     missed = [status.objective.name for status in standings if verdict_of(status) == MISSED]
     measured = sum(verdict_of(status) != NO_DATA for status in standings)
     return (
-        f"Cluster {report.cluster}, from {_format_time(period, period.start)} to {_format_time(period, min(period.end, report.made))}"
+        f"Cluster {report.cluster}, from {_format_time(period, period.start)}"
+        f" to {_format_time(period, min(period.end, report.made))}"
         f" ({period.zone}). Of {counted(len(standings), 'objective')}, {measured} had data, and "
         + (
             f"{len(missed)} exceeded the error budget: {first_few(missed)}."
