@@ -1,4 +1,4 @@
-"""dwctl drill: rehearsing disasters, and the reports of that."""
+"""dwctl drill: runs disaster recovery drills and shows their reports."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Switch(StrEnum):
 
 @frozen
 class Conditions:
-    """What a drill acts on, and the limits that it must keep."""
+    """The options that set a drill's target, recovery objectives and timeout."""
 
     node: Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch node.")] = ""
     region: Annotated[
@@ -65,20 +65,29 @@ class Conditions:
 @app.command("list", epilog="Example: dwctl drill list")
 def list_(client: Client, sink: Output) -> None:
     """List drill scenarios with their latest results and schedules."""
-    found = as_document(client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()))
+    listing = as_document(client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()))
     columns = ("scenario", *_RUN_COLUMNS, Column(name="next", rank=3), Column(name="does", rank=4))
     never = ("-",) * len(_RUN_COLUMNS)
     rows = (
-        (one["name"], *(_row(one["runs"][-1]) if one["runs"] else never), when(one["due_unix_ms"]), one["does"])
-        for one in found["scenarios"]
+        (
+            drill["name"],
+            *(_format_run(drill["runs"][-1]) if drill["runs"] else never),
+            when(drill["due_unix_ms"]),
+            drill["does"],
+        )
+        for drill in listing["scenarios"]
     )
-    sink.table(table("drills", columns, rows), found)
+    sink.table(table("drills", columns, rows), listing)
     for line in (
-        *(f"{one['name']} did not start on schedule: {one['trouble']}" for one in found["scenarios"] if one["trouble"]),
-        *(f"running: {job}" for job in found["running"]),
-        *(f"injected: {what}" for what in found["injected"]),
-        _canaries(found["canaries"]),
-        *([f"signer: {found['signer']}"] if found["signer"] else []),
+        *(
+            f"{drill['name']} did not start on schedule: {drill['trouble']}"
+            for drill in listing["scenarios"]
+            if drill["trouble"]
+        ),
+        *(f"running: {job}" for job in listing["running"]),
+        *(f"injected: {what}" for what in listing["injected"]),
+        _describe_canaries(listing["canaries"]),
+        *([f"signer: {listing['signer']}"] if listing["signer"] else []),
     ):
         sink.note(line)
 
@@ -118,8 +127,8 @@ def run(
         if flags.dry_run:
             run_job(client, sink, KIND, arguments, flags)
             return
-        agreed = _agree(client, sink, arguments, "continue?", yes=flags.yes, force=flags.force)
-        job = start_job(client, sink, KIND, arguments, force=flags.force, agreed="" if flags.yes else agreed)
+        plan_hash = _confirm_plan(client, sink, arguments, "continue?", yes=flags.yes, force=flags.force)
+        job = start_job(client, sink, KIND, arguments, force=flags.force, agreed="" if flags.yes else plan_hash)
         if secret is not None:
             request = client.drills_pb.LendDrillIdentityRequest(job=job, identity=secret)
             client.change(client.drills.LendDrillIdentity, request)
@@ -127,7 +136,7 @@ def run(
             sink.value({"job": job}, job)
             return
         ended = follow_job(client, sink, job)
-        _show(client, sink, job, files)
+        _show_report(client, sink, job, files)
     if ended.state != "done":
         raise typer.Exit(1)
 
@@ -150,11 +159,11 @@ def schedule(
     arguments = job_arguments(KIND, arguments, sink)
     request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
     if cron != "off":
-        request.cron, request.window_seconds = cron, _bounded(window)
-        _agree(client, sink, arguments, "run this drill unattended?", yes=yes, force=False)
-    found = client.change(client.drills.ScheduleDrill, request)
-    text = f"runs next at {when(found.due_unix_ms)}" if found.cron else "is not scheduled"
-    sink.value(as_document(found), f"{scenario} {text}")
+        request.cron, request.window_seconds = cron, _parse_capped_duration(window)
+        _confirm_plan(client, sink, arguments, "run this drill unattended?", yes=yes, force=False)
+    reply = client.change(client.drills.ScheduleDrill, request)
+    text = f"runs next at {when(reply.due_unix_ms)}" if reply.cron else "is not scheduled"
+    sink.value(as_document(reply), f"{scenario} {text}")
 
 
 @app.command(epilog="Example: dwctl drill report j142 --out j142.pdf")
@@ -166,7 +175,7 @@ def report(
 ) -> None:
     """Show a drill report, or write it to signed files."""
     with admin(context) as client:
-        _show(client, sink, drill, _files(out))
+        _show_report(client, sink, drill, _files(out))
 
 
 @app.command(epilog="Example: dwctl drill check j142.pdf --signer 5f0c...")
@@ -196,14 +205,17 @@ def compare(
     last: Annotated[int, typer.Option(min=1, help="Number of runs to show.")] = 12,
 ) -> None:
     """Compare the runs of a scenario. Each RTO is compared with the previous run on the same kind of cluster."""
-    found = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
-    runs = [as_document(one) for one in found.scenarios[0].runs]
-    earlier: dict[tuple[bool, str], float] = {}
-    for one in runs:
-        before, now = earlier.get(alike := (one["live"], one["repo"])), one["rto_seconds"]
-        one["rto_change"] = now / before - 1 if now and before else None
-        earlier[alike] = now or before or 0.0
-    rows = ((*_row(one), "-" if one["rto_change"] is None else f"{one['rto_change']:+.0%}") for one in runs[-last:])
+    reply = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
+    runs = [as_document(result) for result in reply.scenarios[0].runs]
+    last_rtos: dict[tuple[bool, str], float] = {}
+    for result in runs:
+        previous_rto, rto = last_rtos.get(setup := (result["live"], result["repo"])), result["rto_seconds"]
+        result["rto_change"] = rto / previous_rto - 1 if rto and previous_rto else None
+        last_rtos[setup] = rto or previous_rto or 0.0
+    rows = (
+        (*_format_run(result), "-" if result["rto_change"] is None else f"{result['rto_change']:+.0%}")
+        for result in runs[-last:]
+    )
     columns = (*_RUN_COLUMNS, Column(name="rto change", is_number=True))
     sink.table(table("runs", columns, rows), {"runs": runs[-last:]})
 
@@ -222,14 +234,14 @@ def stop(
     if bool(drill) == everything:
         raise InvalidArgument("drill.arguments", "specify either a drill or --all", hint="see `dwctl drill list`")
     with admin(context) as client:
-        found = client.change(client.drills.StopDrills, client.drills_pb.StopDrillsRequest(job=drill))
-    if found.injected:
-        message = f"stopped, but still reverting: {'; '.join(found.injected)}"
+        reply = client.change(client.drills.StopDrills, client.drills_pb.StopDrillsRequest(job=drill))
+    if reply.injected:
+        message = f"stopped, but still reverting: {'; '.join(reply.injected)}"
         raise OutcomeUnknown(
             "drill.undoing", message, hint="cleanup continues in the background; see `dwctl drill list`"
         )
-    text = f"stopped {', '.join(found.stopped)}" if found.stopped else "no drill is running"
-    sink.value(as_document(found), f"{text}; no injected faults remain")
+    text = f"stopped {', '.join(reply.stopped)}" if reply.stopped else "no drill is running"
+    sink.value(as_document(reply), f"{text}; no injected faults remain")
 
 
 @app.command(epilog="Example: dwctl drill canary on --every 10s")
@@ -245,13 +257,17 @@ def canary(
 
     Objects with known content are written continuously to the bucket dwd-canary, and are used to verify restores.
     """
-    request = client.drills_pb.SetCanariesRequest(every_seconds=_bounded(every) if switch is Switch.ON else 0)
-    found = as_document(client.change(client.drills.SetCanaries, request))
-    sink.value(found, _canaries(found))
+    request = client.drills_pb.SetCanariesRequest(
+        every_seconds=_parse_capped_duration(every) if switch is Switch.ON else 0
+    )
+    status = as_document(client.change(client.drills.SetCanaries, request))
+    sink.value(status, _describe_canaries(status))
 
 
-def _agree(client: Client, sink: Output, arguments: Mapping[str, str], question: str, *, yes: bool, force: bool) -> str:
-    """Shows the scope and asks. Returns the plan's hash."""
+def _confirm_plan(
+    client: Client, sink: Output, arguments: Mapping[str, str], question: str, *, yes: bool, force: bool
+) -> str:
+    """Shows the drill's plan, asks for confirmation, and returns the plan's hash."""
     request = client.jobs_pb.PlanJobRequest(kind=KIND, arguments=arguments, force=force)
     plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
     for line in plan_lines(plan):
@@ -260,54 +276,60 @@ def _agree(client: Client, sink: Output, arguments: Mapping[str, str], question:
     return str(plan.hash)
 
 
-def _show(client: Client, sink: Output, drill: str, files: Mapping[Path, str]) -> None:
+def _show_report(client: Client, sink: Output, drill: str, files: Mapping[Path, str]) -> None:
     request = client.drills_pb.GetDrillReportRequest
-    found = client.ask(client.drills.GetDrillReport, request(drill=drill))
-    report = json.loads(found.content)
+    reply = client.ask(client.drills.GetDrillReport, request(drill=drill))
+    report = json.loads(reply.content)
     if sink.form is Form.JSON:
-        print_exact(found.content.decode().rstrip())  # it is signed as it stands
+        print_exact(reply.content.decode().rstrip())  # the signature covers this exact text
     else:
-        sink.value(report, "" if sink.as_json else "\n".join(_lines(report)))
+        sink.value(report, "" if sink.as_json else "\n".join(_format_report(report)))
     for path, form in files.items():
         try:
-            path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=found.job, format=form)).content)
+            path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=reply.job, format=form)).content)
         except OSError as error:
-            hint = f"choose another file: `dwctl drill report {found.job} --out FILE`"
+            hint = f"choose another file: `dwctl drill report {reply.job} --out FILE`"
             raise InvalidArgument("drill.file", f"cannot write {path}: {error.strerror}", hint=hint) from error
         sink.note(f"wrote {path}")
 
 
-def _lines(found: Mapping[str, Any]) -> Iterator[str]:
-    where = "the live cluster" if found["live"] else "a scratch cluster"
-    yield f"{found['job']}  {found['scenario']} on {where}: {found['result'].upper()}"
-    for event in found["timeline"]:
-        yield f"{(event['unix_ms'] - found['began_unix_ms']) / 1000:7.1f} s  {event['text']}"
-    for one in found["proof"]:
-        yield f"{'passed' if one['holds'] else 'FAILED':>9}  {one['claim']}: {one['evidence']}"
+def _format_report(document: Mapping[str, Any]) -> Iterator[str]:
+    where = "the live cluster" if document["live"] else "a scratch cluster"
+    yield f"{document['job']}  {document['scenario']} on {where}: {document['result'].upper()}"
+    for event in document["timeline"]:
+        yield f"{(event['unix_ms'] - document['began_unix_ms']) / 1000:7.1f} s  {event['text']}"
+    for proof in document["proof"]:
+        yield f"{'passed' if proof['holds'] else 'FAILED':>9}  {proof['claim']}: {proof['evidence']}"
     for name, field in (("RTO", "rto"), ("RTO", "client_rto"), ("RPO", "rpo")):
-        if figure := found.get(field):
-            how = f": {figure['basis']}" if field == "client_rto" else ""
-            yield f"{name:>9}  {_span(figure['seconds'])} (objective {_span(figure['objective_seconds'])}){how}"
-    yield from (f"{'why':>9}  {text}" for text in found["failures"])
+        if figure := document.get(field):
+            basis = f": {figure['basis']}" if field == "client_rto" else ""
+            yield f"{name:>9}  {_format_seconds(figure['seconds'])} (objective {_format_seconds(figure['objective_seconds'])}){basis}"
+    yield from (f"{'why':>9}  {text}" for text in document["failures"])
 
 
-def _row(one: Mapping[str, Any]) -> tuple[str, ...]:
-    figures = _span(one["rto_seconds"]), _span(one["rpo_seconds"])
-    return one["job"], when(one["began_unix_ms"]), "live" if one["live"] else "scratch", one["result"], *figures
+def _format_run(result: Mapping[str, Any]) -> tuple[str, ...]:
+    figures = _format_seconds(result["rto_seconds"]), _format_seconds(result["rpo_seconds"])
+    return (
+        result["job"],
+        when(result["began_unix_ms"]),
+        "live" if result["live"] else "scratch",
+        result["result"],
+        *figures,
+    )
 
 
-def _canaries(found: Mapping[str, Any]) -> str:
-    if not found["every_seconds"]:
+def _describe_canaries(status: Mapping[str, Any]) -> str:
+    if not status["every_seconds"]:
         return "canaries are off"
-    late = f"; OVERDUE since {when(found['last_unix_ms'])}, see `dwctl worker list`" if found["overdue"] else ""
-    return f"a canary is written every {_span(found['every_seconds'])}; {found['written']:,} so far{late}"
+    late = f"; OVERDUE since {when(status['last_unix_ms'])}, see `dwctl worker list`" if status["overdue"] else ""
+    return f"a canary is written every {_format_seconds(status['every_seconds'])}; {status['written']:,} so far{late}"
 
 
-def _span(seconds: float | None) -> str:
+def _format_seconds(seconds: float | None) -> str:
     return "-" if seconds is None else format_duration(seconds) if seconds else "0 s"
 
 
-def _bounded(duration: str) -> int:
+def _parse_capped_duration(duration: str) -> int:
     return min(parse_duration(duration), 366 * DAY_SECONDS)
 
 

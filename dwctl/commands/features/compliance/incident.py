@@ -1,4 +1,4 @@
-"""dwctl incident: what went wrong, who attends to it, and its time line."""
+"""dwctl incident: records incidents with their owners and timelines."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def open_(
     request = client.incidents_pb.OpenIncidentRequest(
         title=title, alerts=alerts, severity=severity, owner=owner, note=note, began_unix_ms=began_ms
     )
-    made = client.change(client.incidents.OpenIncident, request)
-    sink.value(as_document(made), _line(made))
+    opened = client.change(client.incidents.OpenIncident, request)
+    sink.value(as_document(opened), _format_summary(opened))
 
 
 @app.command(epilog='Example: dwctl incident update i7 --status contained --note "the key is disabled"')
@@ -58,8 +58,8 @@ def update(
     request = client.incidents_pb.UpdateIncidentRequest(
         id=incident, note=note, status=status, severity=severity, owner=owner, alerts=alerts
     )
-    made = client.change(client.incidents.UpdateIncident, request)
-    sink.value(as_document(made), _line(made))
+    updated = client.change(client.incidents.UpdateIncident, request)
+    sink.value(as_document(updated), _format_summary(updated))
 
 
 @app.command(epilog='Example: dwctl incident close i7 --cause "the key was in a public repository"')
@@ -72,8 +72,8 @@ def close(
 ) -> None:
     """Close an incident and record its cause. A closed incident cannot be changed."""
     request = client.incidents_pb.CloseIncidentRequest(id=incident, cause=cause, note=note)
-    made = client.change(client.incidents.CloseIncident, request)
-    sink.value(as_document(made), _line(made))
+    closed = client.change(client.incidents.CloseIncident, request)
+    sink.value(as_document(closed), _format_summary(closed))
 
 
 @app.command("list", epilog="Example: dwctl incident list --all")
@@ -83,29 +83,35 @@ def list_(
     everything: Annotated[bool, typer.Option("--all", help="Include closed incidents.")] = False,
 ) -> None:
     """List incidents that are not closed, newest first."""
-    found = client.ask(client.incidents.ListIncidents, client.incidents_pb.ListIncidentsRequest(all=everything))
+    reply = client.ask(client.incidents.ListIncidents, client.incidents_pb.ListIncidentsRequest(all=everything))
     columns = ("incident", "status", "severity", Column(name="began", rank=1), Column(name="owner", rank=2), "title")
     rows = (
-        (one.id, one.status, one.severity, when(one.began_unix_ms), one.owner, one.title) for one in found.incidents
+        (incident.id, incident.status, incident.severity, when(incident.began_unix_ms), incident.owner, incident.title)
+        for incident in reply.incidents
     )
-    sink.table(table("incidents", columns, rows), as_document(found))
-    if found.more:
+    sink.table(table("incidents", columns, rows), as_document(reply))
+    if reply.more:
         sink.note("older incidents are not listed; view one by ID, as in `dwctl incident show i1`")
 
 
 @app.command(epilog="Example: dwctl incident show i7")
 def show(client: Client, sink: Output, incident: IncidentArgument) -> None:
     """Show an incident with its timeline of notes and events."""
-    found = client.ask(client.incidents.GetIncident, client.incidents_pb.GetIncidentRequest(id=incident))
-    one = found.incident
-    facts = {"began": when(one.began_unix_ms), "owner": one.owner, "about": ", ".join(found.about), "cause": one.cause}
-    lines = [_line(one), *(f"{name}: {value}" for name, value in facts.items() if value)]
-    rows = ((when(line.unix_ms), line.event or "note", line.by or "-", line.text) for line in found.timeline)
+    reply = client.ask(client.incidents.GetIncident, client.incidents_pb.GetIncidentRequest(id=incident))
+    info = reply.incident
+    facts = {
+        "began": when(info.began_unix_ms),
+        "owner": info.owner,
+        "about": ", ".join(reply.about),
+        "cause": info.cause,
+    }
+    lines = [_format_summary(info), *(f"{name}: {value}" for name, value in facts.items() if value)]
+    rows = ((when(line.unix_ms), line.event or "note", line.by or "-", line.text) for line in reply.timeline)
     columns = ("time", "source", Column(name="by", rank=1), "what")
-    sink.page(lines, [table("timeline", columns, rows)], as_document(found))
-    if found.more_events:
+    sink.page(lines, [table("timeline", columns, rows)], as_document(reply))
+    if reply.more_events:
         sink.note("the timeline is truncated; see `dwctl events` for all events")
 
 
-def _line(one: pb.IncidentInfo) -> str:
-    return f"incident {one.id} is {one.status} ({one.severity}): {one.title}"
+def _format_summary(incident: pb.IncidentInfo) -> str:
+    return f"incident {incident.id} is {incident.status} ({incident.severity}): {incident.title}"

@@ -1,4 +1,4 @@
-"""dwctl compliance key, grant and break-glass: who may use guarded data, and what for."""
+"""dwctl compliance key, grant and break-glass: control who may access protected data, and for what purpose."""
 
 from __future__ import annotations
 
@@ -37,17 +37,17 @@ def assign(
 ) -> None:
     """Assign an access key or token to a person. Unassigned keys count as shared. Keys cannot be reassigned."""
     request = client.compliance_pb.AssignKeyRequest(id=key, person=person, purpose=purpose)
-    done = client.change(client.compliance.AssignKey, request)
-    sink.value(as_document(done), f"assigned {done.id} to {done.person}")
+    holder = client.change(client.compliance.AssignKey, request)
+    sink.value(as_document(holder), f"assigned {holder.id} to {holder.person}")
 
 
 @keys.command("list", epilog="Example: dwctl compliance key list")
 def list_keys(client: Client, sink: Output) -> None:
     """List the keys and tokens that are assigned to people."""
-    found = client.ask(client.compliance.ListKeyHolders, client.compliance_pb.ListKeyHoldersRequest())
+    reply = client.ask(client.compliance.ListKeyHolders, client.compliance_pb.ListKeyHoldersRequest())
     columns = ("key", "person", "purpose", Column(name="assigned", rank=1), Column(name="by", rank=2))
-    rows = ((one.id, one.person, one.purpose or "-", when(one.assigned_unix_ms), one.assigned_by) for one in found.keys)
-    sink.table(table("keys", columns, rows), as_document(found))
+    rows = ((key.id, key.person, key.purpose or "-", when(key.assigned_unix_ms), key.assigned_by) for key in reply.keys)
+    sink.table(table("keys", columns, rows), as_document(reply))
 
 
 @grants.command(epilog="Example: dwctl compliance grant add jane --bucket phi --role editor --purpose treatment")
@@ -65,31 +65,39 @@ def add(
     lasting: Annotated[str, typer.Option("--for", help="Duration, such as 90d; default: until revoked.")] = "",
 ) -> None:
     """Grant a person access to objects for a purpose. The bucket's owner or policy must also allow their key."""
-    seconds = _seconds(lasting) if lasting else 0
+    seconds = _parse_seconds(lasting) if lasting else 0
     request = client.compliance_pb.GrantRequest(
         bucket=bucket, person=person, role=role, purpose=purpose, prefix=prefix, seconds=seconds
     )
-    done = client.change(client.compliance.AddGrant, request)
-    sink.value(as_document(done), f"grant {done.id}: {_description(done)}")
+    grant = client.change(client.compliance.AddGrant, request)
+    sink.value(as_document(grant), f"grant {grant.id}: {_describe_grant(grant)}")
 
 
 @grants.command("list", epilog="Example: dwctl compliance grant list --bucket phi")
 def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
     """List access grants."""
-    found = client.ask(client.compliance.ListGrants, client.compliance_pb.ListGrantsRequest(bucket=bucket))
+    reply = client.ask(client.compliance.ListGrants, client.compliance_pb.ListGrantsRequest(bucket=bucket))
     columns = ("grant", "person", "objects", "role", "purpose", Column(name="until", rank=1), Column(name="by", rank=2))
     rows = (
-        (one.id, one.person, _objects(one), one.role, one.purpose, when(one.until_unix_ms), one.given_by)
-        for one in found.grants
+        (
+            grant.id,
+            grant.person,
+            _format_scope(grant),
+            grant.role,
+            grant.purpose,
+            when(grant.until_unix_ms),
+            grant.given_by,
+        )
+        for grant in reply.grants
     )
-    sink.table(table("grants", columns, rows), as_document(found))
+    sink.table(table("grants", columns, rows), as_document(reply))
 
 
 @grants.command(epilog="Example: dwctl compliance grant revoke 3f9a1c07b2")
 def revoke(client: Client, sink: Output, grant: IdArgument) -> None:
     """Revoke a grant. This takes effect on every node within seconds."""
-    done = client.change(client.compliance.RevokeGrant, client.compliance_pb.GrantId(id=grant))
-    sink.value(as_document(done), f"revoked grant {done.id} of {done.person}")
+    revoked = client.change(client.compliance.RevokeGrant, client.compliance_pb.GrantId(id=grant))
+    sink.value(as_document(revoked), f"revoked grant {revoked.id} of {revoked.person}")
 
 
 @glass.command("open", epilog='Example: dwctl compliance break-glass open --bucket phi --reason "patient in surgery"')
@@ -105,20 +113,20 @@ def open_(
     lasting: Annotated[str, typer.Option("--for", help="Duration, at most 4h.")] = "1h",
 ) -> None:
     """Open emergency access without a grant. An alert fires until another person reviews the access."""
-    seconds = _seconds(lasting)
+    seconds = _parse_seconds(lasting)
     request = client.compliance_pb.GrantRequest(
         bucket=bucket, person=person, role=role, prefix=prefix, seconds=seconds, reason=reason
     )
-    done = client.change(client.compliance.OpenBreakGlass, request)
-    review = f"another person must review this access: dwctl compliance break-glass review {done.id}"
-    sink.value(as_document(done), f"break-glass {done.id}: {_description(done)}\n{review}")
+    grant = client.change(client.compliance.OpenBreakGlass, request)
+    review = f"another person must review this access: dwctl compliance break-glass review {grant.id}"
+    sink.value(as_document(grant), f"break-glass {grant.id}: {_describe_grant(grant)}\n{review}")
 
 
 @glass.command(epilog="Example: dwctl compliance break-glass close 3f9a1c07b2")
 def close(client: Client, sink: Output, use: IdArgument) -> None:
     """Close emergency access before it expires."""
-    done = client.change(client.compliance.CloseBreakGlass, client.compliance_pb.GrantId(id=use))
-    sink.value(as_document(done), f"break-glass {done.id} is closed; its state is {done.state}")
+    grant = client.change(client.compliance.CloseBreakGlass, client.compliance_pb.GrantId(id=use))
+    sink.value(as_document(grant), f"break-glass {grant.id} is closed; its state is {grant.state}")
 
 
 @glass.command(epilog='Example: dwctl compliance break-glass review 3f9a1c07b2 --justified --note "ward confirmed"')
@@ -132,20 +140,23 @@ def review(
 ) -> None:
     """Review and close another person's emergency access. The audit log shows how the access was used."""
     request = client.compliance_pb.ReviewBreakGlassRequest(id=use, justified=justified, note=note)
-    done = client.change(client.compliance.ReviewBreakGlass, request)
-    sink.value(as_document(done), f"break-glass {done.id} of {done.person} is {done.state}")
+    grant = client.change(client.compliance.ReviewBreakGlass, request)
+    sink.value(as_document(grant), f"break-glass {grant.id} of {grant.person} is {grant.state}")
 
 
 @glass.command("list", epilog="Example: dwctl compliance break-glass list")
 def list_uses(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
     """List uses of emergency access and their reviews."""
-    found = client.ask(client.compliance.ListBreakGlass, client.compliance_pb.ListGrantsRequest(bucket=bucket))
+    reply = client.ask(client.compliance.ListBreakGlass, client.compliance_pb.ListGrantsRequest(bucket=bucket))
     columns = ("id", "person", "objects", Column(name="state", is_state=True), Column(name="until", rank=1), "reason")
-    rows = ((one.id, one.person, _objects(one), one.state, when(one.until_unix_ms), one.reason) for one in found.grants)
-    sink.table(table("uses of emergency access", columns, rows), as_document(found))
+    rows = (
+        (grant.id, grant.person, _format_scope(grant), grant.state, when(grant.until_unix_ms), grant.reason)
+        for grant in reply.grants
+    )
+    sink.table(table("uses of emergency access", columns, rows), as_document(reply))
 
 
-def _seconds(text: str) -> int:
+def _parse_seconds(text: str) -> int:
     if not 0 < (seconds := parse_duration(text)) <= SECONDS_MAX:
         raise InvalidArgument(
             "compliance.bad_time",
@@ -155,10 +166,10 @@ def _seconds(text: str) -> int:
     return seconds
 
 
-def _objects(one: pb.AccessGrant) -> str:
-    return f"{one.bucket}/{one.prefix}*"
+def _format_scope(grant: pb.AccessGrant) -> str:
+    return f"{grant.bucket}/{grant.prefix}*"
 
 
-def _description(one: pb.AccessGrant) -> str:
-    until = f", until {when(one.until_unix_ms)}" if one.until_unix_ms else ""
-    return f"{one.person} is {one.role} of {_objects(one)} for {one.purpose}{until}"
+def _describe_grant(grant: pb.AccessGrant) -> str:
+    until = f", until {when(grant.until_unix_ms)}" if grant.until_unix_ms else ""
+    return f"{grant.person} is {grant.role} of {_format_scope(grant)} for {grant.purpose}{until}"

@@ -1,4 +1,4 @@
-"""dwctl compliance review: who has which access, who vouches for it, and what expires."""
+"""dwctl compliance review: lists who has access, and attests or expires that access."""
 
 from __future__ import annotations
 
@@ -32,18 +32,21 @@ def list_(
     ] = "",
 ) -> None:
     """List who has access, and the review decision for each holder."""
-    found = client.reviews_pb.AccessList(more=True)
-    while found.more:
-        request = client.reviews_pb.ListAccessRequest(review=found.review.id or review, skip=len(found.entries))
+    listing = client.reviews_pb.AccessList(more=True)
+    while listing.more:
+        request = client.reviews_pb.ListAccessRequest(review=listing.review.id or review, skip=len(listing.entries))
         page = client.ask(client.reviews.ListAccess, request, seconds=REVIEW_SECONDS)
-        found.MergeFrom(page)
-        found.more = page.more
-    decided = (Column(name="decision", is_state=True), Column(name="by", rank=1), Column(name="note", rank=2))
-    columns = ("holder", "access", *(decided if found.review.id else ()))
-    rows = ((one.holder, "; ".join(one.rights) or "-", one.decision, one.by, one.note) for one in found.entries)
-    sink.table(table("holders", columns, (row[: len(columns)] for row in rows)), as_document(found))
+        listing.MergeFrom(page)
+        listing.more = page.more
+    decision_columns = (Column(name="decision", is_state=True), Column(name="by", rank=1), Column(name="note", rank=2))
+    columns = ("holder", "access", *(decision_columns if listing.review.id else ()))
+    rows = (
+        (entry.holder, "; ".join(entry.rights) or "-", entry.decision, entry.by, entry.note)
+        for entry in listing.entries
+    )
+    sink.table(table("holders", columns, (row[: len(columns)] for row in rows)), as_document(listing))
     sink.note(
-        _status_line(found.review) if found.review.id else "to start a review, run `dwctl compliance review open`"
+        _format_status(listing.review) if listing.review.id else "to start a review, run `dwctl compliance review open`"
     )
 
 
@@ -60,9 +63,9 @@ def open_(
     with admin(context) as client:
         confirm(f"Open a review? Every user, operator and token not attested within {due} will lose access.", yes=yes)
         request = client.reviews_pb.OpenAccessReviewRequest(due_seconds=seconds)
-        made = client.change(client.reviews.OpenAccessReview, request, seconds=REVIEW_SECONDS)
-    sink.value(as_document(made), _status_line(made))
-    sink.note(f"`dwctl compliance review list` shows its {counted(made.holders, 'holder')}")
+        review = client.change(client.reviews.OpenAccessReview, request, seconds=REVIEW_SECONDS)
+    sink.value(as_document(review), _format_status(review))
+    sink.note(f"`dwctl compliance review list` shows its {counted(review.holders, 'holder')}")
 
 
 @app.command(epilog='Example: dwctl compliance review attest user/alice --note "still in billing"')
@@ -75,8 +78,8 @@ def attest(
 ) -> None:
     """Confirm that holders still need the access listed in the open review."""
     request = client.reviews_pb.AttestAccessRequest(holders=holders, all=everybody, note=note)
-    found = client.change(client.reviews.AttestAccess, request, seconds=REVIEW_SECONDS)
-    sink.value(as_document(found), "\n".join(_decided(found)))
+    reply = client.change(client.reviews.AttestAccess, request, seconds=REVIEW_SECONDS)
+    sink.value(as_document(reply), "\n".join(_format_decisions(reply)))
 
 
 @app.command(epilog='Example: dwctl compliance review expire user/bob --note "has left"')
@@ -91,37 +94,44 @@ def expire(
     with admin(context) as client:
         confirm(f"Expire access for {first_few(holders)}?", yes=yes)
         request = client.reviews_pb.ExpireAccessRequest(holders=holders, note=note)
-        found = client.change(client.reviews.ExpireAccess, request, seconds=REVIEW_SECONDS)
-    sink.value(as_document(found), "\n".join(_decided(found)))
+        reply = client.change(client.reviews.ExpireAccess, request, seconds=REVIEW_SECONDS)
+    sink.value(as_document(reply), "\n".join(_format_decisions(reply)))
 
 
 @app.command(epilog="Example: dwctl compliance review cancel")
 def cancel(client: Client, sink: Output) -> None:
     """Cancel the open review. No further access expires, and the review does not count as completed."""
     ended = client.change(client.reviews.CancelAccessReview, client.reviews_pb.CancelAccessReviewRequest())
-    sink.value(as_document(ended), _status_line(ended))
+    sink.value(as_document(ended), _format_status(ended))
 
 
 @app.command(epilog="Example: dwctl compliance review history")
 def history(client: Client, sink: Output) -> None:
     """List access reviews, oldest first."""
-    found = client.ask(client.reviews.ListAccessReviews, client.reviews_pb.ListAccessReviewsRequest())
+    reply = client.ask(client.reviews.ListAccessReviews, client.reviews_pb.ListAccessReviewsRequest())
     columns = ("review", "stage", "opened", "ended", Column(name="holders", is_number=True), Column(name="by", rank=1))
     rows = (
-        (one.id, one.stage, when(one.opened_unix_ms), when(one.ended_unix_ms), str(one.holders), one.by)
-        for one in found.reviews
+        (
+            review.id,
+            review.stage,
+            when(review.opened_unix_ms),
+            when(review.ended_unix_ms),
+            str(review.holders),
+            review.by,
+        )
+        for review in reply.reviews
     )
-    sink.table(table("reviews", columns, rows), as_document(found))
+    sink.table(table("reviews", columns, rows), as_document(reply))
 
 
-def _status_line(review: pb.AccessReview) -> str:
+def _format_status(review: pb.AccessReview) -> str:
     if review.stage == "open":
         return f"review {review.id} is open; access not attested by {when(review.due_unix_ms)} will expire"
     return f"review {review.id} was {review.stage} at {when(review.ended_unix_ms)}"
 
 
-def _decided(found: pb.AccessList) -> Iterator[str]:
-    yield from (f"{one.holder} is {one.decision}" for one in found.entries)
-    if found.more:
+def _format_decisions(reply: pb.AccessList) -> Iterator[str]:
+    yield from (f"{entry.holder} is {entry.decision}" for entry in reply.entries)
+    if reply.more:
         yield "run `dwctl compliance review list` to see the rest"
-    yield _status_line(found.review)
+    yield _format_status(reply.review)

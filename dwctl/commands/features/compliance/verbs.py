@@ -1,4 +1,4 @@
-"""Gathers the verbs of `dwctl compliance`."""
+"""Registers the subcommands of `dwctl compliance`."""
 
 import typer
 

@@ -1,4 +1,4 @@
-"""dwctl debug: a support bundle, and the speed of each part where it runs."""
+"""dwctl debug: collects support bundles and runs benchmarks on the nodes."""
 
 from __future__ import annotations
 
@@ -59,20 +59,23 @@ def bundle(
         raise InvalidArgument("bundle.too_small", f"--max-size {max_size} is too small", hint="specify at least 64KiB")
     path = file or Path(time.strftime("dwd-bundle-%Y%m%d-%H%M%S.tar.gz", time.gmtime()))
     with admin(context) as client:
-        chosen = _chosen(client, nodes)
+        chosen = _select_nodes(client, nodes)
         with new_archive(path, bytes_max=bytes_max, redacting=redact) as archive, sink.progress(unit="items") as bar:
             task = bar.add_task("collecting", total=None)
             Collector(client, archive).collect(
                 chosen, lambda done, total: bar.update(task, completed=done, total=total)
             )
     document = {"file": str(path), "bytes": path.stat().st_size} | archive.manifest()
-    sink.value(document, _written(path, archive, len(chosen), redacted=redact))
+    sink.value(document, _summarize_bundle(path, archive, len(chosen), redacted=redact))
 
 
-def _written(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str:
-    care = f"{counted(archive.secrets, 'secret')} redacted" if redacted else "secrets are NOT redacted"
+def _summarize_bundle(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str:
+    redaction = f"{counted(archive.secrets, 'secret')} redacted" if redacted else "secrets are NOT redacted"
     size = format_bytes(path.stat().st_size)
-    lines = [f"wrote {path} ({size})", f"{counted(len(archive.pieces), 'item')} from {counted(nodes, 'node')}; {care}"]
+    lines = [
+        f"wrote {path} ({size})",
+        f"{counted(len(archive.pieces), 'item')} from {counted(nodes, 'node')}; {redaction}",
+    ]
     folders: dict[tuple[str, str], list[str]] = {}
     for name, why in sorted(archive.missing.items()):
         folders.setdefault((name.rpartition("/")[0], why), []).append(name)
@@ -95,21 +98,21 @@ def perf(
     Results are compared with typical values. Puts load on one node at a time, for a few seconds. Exits 1 if a
     measurement fails.
     """
-    found: list[perf_page.Measured] = []
+    results: list[perf_page.Measured] = []
     with admin(context) as client, sink.progress(unit="parts") as bar:
-        work = [(node, part) for node in _chosen(client, nodes) for part in Part if not only or part in only]
+        work = [(node, part) for node in _select_nodes(client, nodes) for part in Part if not only or part in only]
         task = bar.add_task("", total=len(work))
         for node, part in work:
-            bar.update(task, description=f"{part} on {node.name}", completed=len(found))
-            found.append(_measured(client, node, part))
-    sink.table(perf_page.figures(found, short=sink.on_terminal), perf_page.document(found))
-    for remark in perf_page.remarks(found):
+            bar.update(task, description=f"{part} on {node.name}", completed=len(results))
+            results.append(_run_benchmark(client, node, part))
+    sink.table(perf_page.figures(results, short=sink.on_terminal), perf_page.document(results))
+    for remark in perf_page.remarks(results):
         sink.note(remark)
-    if any(one.reply.failures for one in found):
+    if any(result.reply.failures for result in results):
         raise typer.Exit(Exit.FAILED)
 
 
-def _measured(client: Client, node: NodeEntry, part: Part) -> perf_page.Measured:
+def _run_benchmark(client: Client, node: NodeEntry, part: Part) -> perf_page.Measured:
     request = client.diagnosis_pb.MeasurePartRequest(node=node.id, part=part)
     try:
         reply = client.ask(client.diagnosis.MeasurePart, request, seconds=MEASURE_SECONDS)
@@ -120,8 +123,11 @@ def _measured(client: Client, node: NodeEntry, part: Part) -> perf_page.Measured
     return perf_page.Measured(node=node.name, part=part, reply=reply)
 
 
-def _chosen(client: Client, wanted: Sequence[str] | None) -> list[NodeEntry]:
-    """Returns the nodes by name. Where the cluster cannot list them, the context does. Raises NotFound."""
+def _select_nodes(client: Client, wanted: Sequence[str] | None) -> list[NodeEntry]:
+    """Returns the requested nodes, or all nodes, sorted by name.
+
+    Falls back to the context's node list if the cluster is unavailable. Raises NotFound for an unknown node.
+    """
     try:
         reported = cluster_status(client).nodes
         known = [NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in reported]
@@ -131,5 +137,9 @@ def _chosen(client: Client, wanted: Sequence[str] | None) -> list[NodeEntry]:
             raise
     ids = {node.name: node.id for node in known}
     names = {node.id: node.name for node in known}
-    picked = {ids.get(one) or chosen_id(one, names, what="node", see="dwctl node list") for one in wanted or ()}
-    return sorted((node for node in known if not wanted or node.id in picked), key=lambda node: natural(node.name))
+    selected_ids = {
+        ids.get(name) or chosen_id(name, names, what="node", see="dwctl node list") for name in wanted or ()
+    }
+    return sorted(
+        (node for node in known if not wanted or node.id in selected_ids), key=lambda node: natural(node.name)
+    )

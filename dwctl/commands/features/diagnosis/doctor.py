@@ -1,4 +1,4 @@
-"""dwctl doctor: the likely faults of a set-up."""
+"""dwctl doctor: checks a cluster for common problems."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from dwd.base.terminal import width_of
 
 EXAMPLE = "Example: dwctl doctor; dwctl doctor --skip one-zone --skip plain-http"
 PIPE_COLUMNS = 10_000
-"""Nothing is folded in a pipe, so that grep finds whole sentences."""
+"""Piped output is not wrapped, so that grep finds whole sentences."""
 
 
 def doctor(
@@ -28,11 +28,11 @@ def doctor(
     """Check the cluster for common problems. Exits 1 on a warning or worse, or if some data could not be collected."""
     with admin(context) as client, sink.steps() if sink.on_terminal else nullcontext(str) as step:
         step("contacting all nodes")
-        found = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
+        reply = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
     if sink.as_json:
-        sink.table(doctor_page.findings(found), as_document(found))
+        sink.table(doctor_page.findings(reply), as_document(reply))
     else:
         width = width_of(sys.stdout) if sink.on_terminal else PIPE_COLUMNS
-        sink.lines(doctor_page.lines(found, width, everything=everything))
-    if doctor_page.needs_attention(found):
+        sink.lines(doctor_page.lines(reply, width, everything=everything))
+    if doctor_page.needs_attention(reply):
         raise typer.Exit(Exit.FAILED)

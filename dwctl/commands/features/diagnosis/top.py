@@ -1,4 +1,4 @@
-"""dwctl top: what the cluster is doing now."""
+"""dwctl top: shows the cluster's current activity."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 EXAMPLE = "Example: dwctl top; dwctl top --filter n3; dwctl top --since 3h; dwctl top --once --interval 10 --json"
 INTERVAL_SECONDS = 2.0
 OVERVIEW_SECONDS = 6.0
-"""A node that takes longer is given up for another."""
+"""How long to wait for a node's overview before trying another node."""
 
 
 def top(
@@ -39,18 +39,18 @@ def top(
 
     view = View(wanted=wanted)
     if since:
-        _print_past(sink, context, view, since)
+        _print_history(sink, context, view, since)
     elif once or not sink.on_terminal or not sys.stdin.isatty() or os.environ.get("TERM") == "dumb":
         _print_once(sink, context, view, interval)
     else:
-        live.run(follow(lambda: admin(context), _overview, seconds=interval), view, interval)
+        live.run(follow(lambda: admin(context), _fetch_overview, seconds=interval), view, interval)
 
 
-def _overview(client: Client) -> diagnosis_pb2.Overview:
+def _fetch_overview(client: Client) -> diagnosis_pb2.Overview:
     return client.ask(client.diagnosis.GetOverview, client.diagnosis_pb.GetOverviewRequest(), seconds=OVERVIEW_SECONDS)
 
 
-def _print_past(sink: Output, context: str | None, view: View, since: str) -> None:
+def _print_history(sink: Output, context: str | None, view: View, since: str) -> None:
     from dwctl.commands.features.metrics.verbs import note_unreachable, seconds_since
     from dwctl.top import past
     from dwctl.top.page import below
@@ -59,13 +59,13 @@ def _print_past(sink: Output, context: str | None, view: View, since: str) -> No
 
     seconds, width = max(past.SECONDS_MIN, seconds_since(since)), width_of(sys.stdout)
     with admin(context) as client:
-        found = past.ask(client, seconds, width)
-    panels = past.panels(found)
+        history = past.ask(client, seconds, width)
+    panels = past.panels(history)
     if sink.on_terminal:
-        sink.lines(below(list(past.head(found, width)), panels, view, width))
+        sink.lines(below(list(past.head(history, width)), panels, view, width))
     else:
-        sink.page([past.title(found)], [as_table(panel, view.rows(panel)) for panel in panels], found.document())
-    note_unreachable(sink, found.whole)
+        sink.page([past.title(history)], [as_table(panel, view.rows(panel)) for panel in panels], history.document())
+    note_unreachable(sink, history.whole)
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
@@ -78,9 +78,9 @@ def _print_once(sink: Output, context: str | None, view: View, interval: float) 
 
     rates = Rates()
     with admin(context) as client:
-        rates.take(_overview(client))
+        rates.take(_fetch_overview(client))
         time.sleep(interval)
-        picture = picture_of(_overview(client), rates)
+        picture = picture_of(_fetch_overview(client), rates)
     if sink.on_terminal:
         sink.lines(still(picture, view, width_of(sys.stdout)))
         return

@@ -1,4 +1,4 @@
-"""dwctl security allow: the callers and places that detectors leave alone."""
+"""dwctl security allow: exempts users, keys and networks from attack detection."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ app = typer.Typer(no_args_is_help=True)
 @app.command("list", epilog="Example: dwctl security allow list")
 def list_(client: Client, sink: Output) -> None:
     """List the allow-list entries."""
-    found = client.ask(client.monitor.ListAllowances, client.monitor_pb.ListAllowancesRequest())
+    reply = client.ask(client.monitor.ListAllowances, client.monitor_pb.ListAllowancesRequest())
     columns = ("target", "detectors", "ends", Column(name="author", rank=2), Column(name="comment", rank=1))
     rows = (
         (
-            *(one.target, " ".join(one.detectors) or "all"),
-            *(when(one.until_unix_ms) if one.until_unix_ms else "never", one.author, one.comment),
+            *(entry.target, " ".join(entry.detectors) or "all"),
+            *(when(entry.until_unix_ms) if entry.until_unix_ms else "never", entry.author, entry.comment),
         )
-        for one in found.allowances
+        for entry in reply.allowances
     )
-    sink.table(table("allow-list entries", columns, rows), as_document(found))
+    sink.table(table("allow-list entries", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl security allow add user/backup --detector listing_sweep --comment 'reads all'")
@@ -47,14 +47,14 @@ def add(
             "security.duration", "--for must be greater than zero", hint="omit --for to add an entry that never expires"
         )
     request = client.monitor_pb.AddAllowanceRequest(target=target, detectors=detector, seconds=seconds, comment=comment)
-    made = client.change(client.monitor.AddAllowance, request)
-    end = f" until {when(made.until_unix_ms)}" if made.until_unix_ms else ""
-    by = ", ".join(made.detectors) or "all detectors"
-    sink.value(as_document(made), f"{made.target} is exempt from {by}{end}")
+    entry = client.change(client.monitor.AddAllowance, request)
+    end = f" until {when(entry.until_unix_ms)}" if entry.until_unix_ms else ""
+    detectors = ", ".join(entry.detectors) or "all detectors"
+    sink.value(as_document(entry), f"{entry.target} is exempt from {detectors}{end}")
 
 
 @app.command(epilog="Example: dwctl security allow remove user/backup")
 def remove(client: Client, sink: Output, target: Target) -> None:
     """Remove a user, key or network from the allow-list."""
-    gone = client.change(client.monitor.RemoveAllowance, client.monitor_pb.RemoveAllowanceRequest(target=target))
-    sink.value(as_document(gone), f"removed {gone.target} from the allow-list")
+    removed = client.change(client.monitor.RemoveAllowance, client.monitor_pb.RemoveAllowanceRequest(target=target))
+    sink.value(as_document(removed), f"removed {removed.target} from the allow-list")

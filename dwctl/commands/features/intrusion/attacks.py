@@ -1,4 +1,4 @@
-"""dwctl security: what the monitor has seen, and whom it has locked out."""
+"""dwctl security: shows detected attacks and manages lockouts."""
 
 from __future__ import annotations
 
@@ -28,27 +28,27 @@ app = typer.Typer()
 @app.command(epilog="Example: dwctl security status")
 def status(client: Client, sink: Output) -> None:
     """Show the attack detectors and the sources of failed sign-ins."""
-    found = client.ask(client.monitor.GetSecurityStatus, client.monitor_pb.GetSecurityStatusRequest())
-    if not found.watching:
-        lines = [f"Attack detection is off: {found.why_not}."]
-    elif found.why_not:
-        lines = [f"Attack detection is on, but its counters are unavailable: {found.why_not}."]
+    reply = client.ask(client.monitor.GetSecurityStatus, client.monitor_pb.GetSecurityStatusRequest())
+    if not reply.watching:
+        lines = [f"Attack detection is off: {reply.why_not}."]
+    elif reply.why_not:
+        lines = [f"Attack detection is on, but its counters are unavailable: {reply.why_not}."]
     else:
-        lines = [f"Attack detection is on; {found.judge} aggregates the counters of all nodes."]
-    lines.append(f"{counted(found.lockouts, 'active lockout')}, {found.allowances} on the allow-list.")
+        lines = [f"Attack detection is on; {reply.judge} aggregates the counters of all nodes."]
+    lines.append(f"{counted(reply.lockouts, 'active lockout')}, {reply.allowances} on the allow-list.")
     columns = ("detector", "answer", Column(name="limit", is_number=True), "within", "counts")
     rows = (
         (
-            *(one.name, one.answer, f"{one.limit:,}" if one.limit else "-"),
-            *(format_duration(one.seconds) if one.seconds else "-", one.counts),
+            *(detector.name, detector.answer, f"{detector.limit:,}" if detector.limit else "-"),
+            *(format_duration(detector.seconds) if detector.seconds else "-", detector.counts),
         )
-        for one in found.detectors
+        for detector in reply.detectors
     )
     tables = [table("detectors", columns, rows)]
-    if found.failing:
-        failing = ((one.address, f"{one.failures:,}") for one in found.failing)
+    if reply.failing:
+        failing = ((source.address, f"{source.failures:,}") for source in reply.failing)
         tables.append(table("addresses", ("address", Column(name="failures in an hour", is_number=True)), failing))
-    sink.page(lines, tables, as_document(found))
+    sink.page(lines, tables, as_document(reply))
     sink.note(
         "auto: lock out or throttle callers from unknown networks, otherwise alert; note: only write to the audit log"
     )
@@ -66,20 +66,23 @@ def events(
     now_ms = now_unix_ms()
     seconds = min(max(1, (now_ms - parse_since(since, now_ms)) // 1000), SECONDS_MAX)
     request = client.monitor_pb.ListSecurityEventsRequest(seconds=seconds, detector=detector, limit=limit)
-    found = client.ask(client.monitor.ListSecurityEvents, request)
+    reply = client.ask(client.monitor.ListSecurityEvents, request)
     columns = ("time", "detector", "answer", "subject", Column(name="seen", rank=1), Column(name="bucket", rank=2))
-    rows = ((when(one.unix_ms), one.detector, one.answer, one.subject, one.seen, one.bucket) for one in found.events)
+    rows = (
+        (when(event.unix_ms), event.detector, event.answer, event.subject, event.seen, event.bucket)
+        for event in reply.events
+    )
     out = sink
-    out.table(table("findings", columns, rows), as_document(found))
-    if found.more:
+    out.table(table("findings", columns, rows), as_document(reply))
+    if reply.more:
         out.note("earlier findings may exist; raise --limit")
 
 
 @app.command(epilog="Example: dwctl security lockouts")
 def lockouts(client: Client, sink: Output) -> None:
     """List locked-out or throttled keys, and blocked addresses."""
-    found = client.ask(client.monitor.ListLockouts, client.monitor_pb.ListLockoutsRequest())
-    sink.table(_lockouts(found), as_document(found))
+    reply = client.ask(client.monitor.ListLockouts, client.monitor_pb.ListLockoutsRequest())
+    sink.table(_build_lockout_table(reply), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl security unlock user/ann")
@@ -89,7 +92,7 @@ def unlock(client: Client, sink: Output, target: Target) -> None:
     sink.value(as_document(ended), f"cleared {counted(len(ended.lockouts), 'lockout')} for {target}")
 
 
-def _lockouts(found: monitor_pb2.LockoutsReply) -> Table:
+def _build_lockout_table(reply: monitor_pb2.LockoutsReply) -> Table:
     columns = (
         "key",
         Column(name="account", rank=1),
@@ -101,9 +104,14 @@ def _lockouts(found: monitor_pb2.LockoutsReply) -> Table:
     )
     rows = (
         (
-            *(one.credential or "any failing key", one.account or "-", one.place or "everywhere", one.answer),
-            *(one.detector, time_left((one.until_unix_ms - found.now_unix_ms) / 1000), str(one.strikes)),
+            *(
+                lockout.credential or "any failing key",
+                lockout.account or "-",
+                lockout.place or "everywhere",
+                lockout.answer,
+            ),
+            *(lockout.detector, time_left((lockout.until_unix_ms - reply.now_unix_ms) / 1000), str(lockout.strikes)),
         )
-        for one in found.lockouts
+        for lockout in reply.lockouts
     )
     return table("lockouts", columns, rows)

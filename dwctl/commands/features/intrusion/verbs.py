@@ -1,4 +1,4 @@
-"""dwctl security: gathers its verbs."""
+"""Registers the subcommands of `dwctl security`."""
 
 import typer
 

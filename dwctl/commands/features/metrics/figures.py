@@ -1,4 +1,4 @@
-"""Values of metrics as people read them."""
+"""Formats metric values for display."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def scale_of(value: float, unit: str) -> tuple[float, str]:
     if unit == "s" and not value:
         return 1, " s"
     scales = _BYTES if unit.startswith("By") else _SECONDS if unit == "s" else _COUNTS
-    size, name = next((one for one in reversed(scales) if abs(value) >= one[0]), scales[0])
+    size, name = next((scale for scale in reversed(scales) if abs(value) >= scale[0]), scales[0])
     return size, name + (" s/s" if unit == "s/s" else per)
 
 
@@ -46,7 +46,7 @@ def series_name(labels: Mapping[str, str]) -> str:
 
 
 def reading(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:
-    """Says how the metric was read: "p99 over 1 min, by node"."""
+    """Describes how the query reads the metric, such as "p99 over 1 min, by node"."""
     how = f"p{query.quantile * 100:g}" if query.read == "quantile" else query.read
     over = "" if query.read == "value" else f" over {format_duration(query.window_seconds or step_seconds)}"
     return how + over + (f", by {', '.join(query.by)}" if query.by else "")
@@ -54,14 +54,15 @@ def reading(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:
 
 def values_of(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsReply) -> list[float | None]:
     """Returns a value for each point of the span, and None for each gap."""
-    known = {point.unix_ms: point.value for point in series.points}
+    by_time = {point.unix_ms: point.value for point in series.points}
     return [
-        known.get(at) for at in range(reply.start_unix_ms, reply.end_unix_ms + 1, reply.step_seconds * 1000 or 1000)
+        by_time.get(unix_ms)
+        for unix_ms in range(reply.start_unix_ms, reply.end_unix_ms + 1, reply.step_seconds * 1000 or 1000)
     ]
 
 
 def step_for(seconds: int, points: int) -> int:
-    """Returns a step that gives at most so many points, and is made of whole slots of the history."""
+    """Returns a step in seconds that yields at most `points` points and is a multiple of the history's resolution."""
     wanted = max(1.0, seconds / max(1, points))
     slot = 10 if seconds <= 3 * 3_600 and wanted <= 120 else 60 if seconds <= 15 * 86_400 and wanted <= 3_600 else 3_600
     return math.ceil(wanted / slot) * slot

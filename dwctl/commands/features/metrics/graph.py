@@ -1,4 +1,4 @@
-"""The page of `dwctl metrics graph`: a title, the plot, and a legend with figures."""
+"""Renders the output of `dwctl metrics graph`: a title, the plot, and a legend with statistics."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ ROWS_APART = 7
 
 
 def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, coloured: bool) -> list[Line]:
-    """Draws the series with the highest peaks. Without colours each gets a plot of its own."""
+    """Draws the series with the highest peaks. Without colors, each gets a plot of its own."""
     result, times = reply.results[0], (reply.start_unix_ms, reply.end_unix_ms)
-    highest = sorted(result.series, key=lambda one: -max(point.value for point in one.points))[: len(STYLES)]
-    shown = sorted(highest, key=lambda one: natural(series_name(one.labels)))
-    names = [series_name(one.labels) for one in shown]
-    curves = [Curve(values=values_of(one, reply), style=style) for one, style in zip(shown, STYLES, strict=False)]
+    highest = sorted(result.series, key=lambda series: -max(point.value for point in series.points))[: len(STYLES)]
+    shown = sorted(highest, key=lambda series: natural(series_name(series.labels)))
+    names = [series_name(series.labels) for series in shown]
+    curves = [Curve(values=values_of(series, reply), style=style) for series, style in zip(shown, STYLES, strict=False)]
     title: Line = [(result.query.metric, "bold"), (f"  {reading(result.query, reply.step_seconds)} ", "dim")]
     lines = [spread(title, [("UTC", "dim")], width), []]
     if coloured or len(curves) == 1:
@@ -34,13 +34,13 @@ def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, colour
     else:
         for name, curve in zip(names, curves, strict=True):
             lines += [[(name, "")], *plot([curve], result.unit, times, width=width, rows=min(rows, ROWS_APART)), []]
-    lines += _legend(names, curves, result.unit, width)
+    lines += _render_legend(names, curves, result.unit, width)
     if hidden := len(result.series) - len(shown):
         lines.append([(f"{hidden} series with lower peaks not shown; filter with --where", "dim")])
     return [cut(line, width) for line in lines]
 
 
-def _legend(names: list[str], curves: list[Curve], unit: str, width: int) -> list[Line]:
+def _render_legend(names: list[str], curves: list[Curve], unit: str, width: int) -> list[Line]:
     left = min(max(map(width_of_text, names)) + 3, width // 2)
     heads = ("last", "max", "mean", "min")[: max(1, (width - left) // FIGURE_CHARS)]
     lines: list[Line] = [[(" " * left + "".join(head.rjust(FIGURE_CHARS) for head in heads), "dim")]]

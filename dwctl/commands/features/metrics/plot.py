@@ -25,7 +25,7 @@ _TIME_STEPS = (
 
 @frozen
 class Curve:
-    """Values at even distances from the plot's start to its end. None is a gap, and the line breaks there."""
+    """Evenly spaced values that span the plot. None marks a gap in the line."""
 
     values: Sequence[float | None]
     style: str = ""
@@ -34,27 +34,27 @@ class Curve:
 def plot(curves: Sequence[Curve], unit: str, times_ms: tuple[int, int], *, width: int, rows: int) -> list[Line]:
     """Returns about `rows` lines and the time axis, none wider than `width`. The first curve lies on top."""
     known = [value for curve in curves for value in curve.values if value is not None]
-    ticks = _ticks(min(0.0, *known), max(0.0, *known), unit, most=max(2, rows // 3))
-    apart = max(1, (rows - 1) // (len(ticks) - 1))
-    rows, margin = apart * (len(ticks) - 1) + 1, max(len(label) for _, label in ticks)
+    ticks = _choose_ticks(min(0.0, *known), max(0.0, *known), unit, most=max(2, rows // 3))
+    rows_per_tick = max(1, (rows - 1) // (len(ticks) - 1))
+    rows, margin = rows_per_tick * (len(ticks) - 1) + 1, max(len(label) for _, label in ticks)
     columns = max(2, width - margin - 2)
     cells: dict[tuple[int, int], tuple[int, str]] = {}
     for curve in reversed(curves):
-        for x, y in _dots(curve.values, ticks[0][0], ticks[-1][0], columns * 2, (rows - 1) * 4):
+        for x, y in _rasterize(curve.values, ticks[0][0], ticks[-1][0], columns * 2, (rows - 1) * 4):
             # A tick marks the middle of its row, so the lowest value lies two dots below that row's top.
             row, down = divmod((rows - 1) * 4 - y + 2, 4)
             bits, _ = cells.get((row, x // 2), (0, ""))
             cells[row, x // 2] = (bits | _DOTS[x % 2][down], curve.style)
     lines = []
     for row in range(rows):
-        tick, between = divmod(rows - 1 - row, apart)
+        tick, between = divmod(rows - 1 - row, rows_per_tick)
         axis = " " * margin + " │" if between else f"{ticks[tick][1]:>{margin}} ┤"
-        lines.append([(axis, "dim"), *_row([cells.get((row, column)) for column in range(columns)])])
-    return [*lines, *_time_axis(times_ms, margin, columns)]
+        lines.append([(axis, "dim"), *_render_row([cells.get((row, column)) for column in range(columns)])])
+    return [*lines, *_render_time_axis(times_ms, margin, columns)]
 
 
-def _ticks(low: float, high: float, unit: str, *, most: int) -> list[tuple[float, str]]:
-    """Returns round values from `low` or less to `high` or more, each with its label."""
+def _choose_ticks(low: float, high: float, unit: str, *, most: int) -> list[tuple[float, str]]:
+    """Returns labeled axis ticks at round values that cover the range from `low` to `high`."""
     high = high if high > low else low + 1
     size, name = scale_of(max(-low, high), unit)
     rough = (high - low) / size / most
@@ -65,22 +65,24 @@ def _ticks(low: float, high: float, unit: str, *, most: int) -> list[tuple[float
     return [(n * step * size, f"{n * step:g}{name}" if n else "0") for n in range(first, last + 1)]
 
 
-def _dots(values: Sequence[float | None], low: float, high: float, across: int, up: int) -> Iterator[tuple[int, int]]:
-    before: tuple[int, int] | None = None
+def _rasterize(
+    values: Sequence[float | None], low: float, high: float, width_dots: int, height_dots: int
+) -> Iterator[tuple[int, int]]:
+    previous: tuple[int, int] | None = None
     for position, value in enumerate(values):
         if value is None:
-            before = None
+            previous = None
             continue
-        x = round(position * (across - 1) / max(1, len(values) - 1))
-        y = round((value - low) / (high - low) * up)
-        x0, y0 = before or (x, y)
+        x = round(position * (width_dots - 1) / max(1, len(values) - 1))
+        y = round((value - low) / (high - low) * height_dots)
+        x0, y0 = previous or (x, y)
         length = max(abs(x - x0), abs(y - y0), 1)
         for n in range(length + 1):
             yield round(x0 + (x - x0) * n / length), round(y0 + (y - y0) * n / length)
-        before = x, y
+        previous = x, y
 
 
-def _row(cells: list[tuple[int, str] | None]) -> Line:
+def _render_row(cells: list[tuple[int, str] | None]) -> Line:
     while cells and cells[-1] is None:
         cells.pop()
     line: Line = []
@@ -92,15 +94,21 @@ def _row(cells: list[tuple[int, str] | None]) -> Line:
     return line
 
 
-def _time_axis(times_ms: tuple[int, int], margin: int, columns: int) -> list[Line]:
+def _render_time_axis(times_ms: tuple[int, int], margin: int, columns: int) -> list[Line]:
     start, end = times_ms[0] / 1000, times_ms[1] / 1000
     seconds = max(1.0, end - start)
-    step = next((one for one in _TIME_STEPS if one * columns / seconds >= 11), _TIME_STEPS[-1])
+    step = next((candidate for candidate in _TIME_STEPS if candidate * columns / seconds >= 11), _TIME_STEPS[-1])
     rule, labels = ["─"] * columns, ""
-    for at in range(math.ceil(start / step) * step, int(end) + 1, step):
-        column = round((at - start) / seconds * (columns - 1))
-        form = "%m-%d" if at % DAY_SECONDS == 0 and seconds > HOUR_SECONDS else "%H:%M:%S" if step < 60 else "%H:%M"
-        label = datetime.fromtimestamp(at, UTC).strftime(form)
+    for tick_seconds in range(math.ceil(start / step) * step, int(end) + 1, step):
+        column = round((tick_seconds - start) / seconds * (columns - 1))
+        form = (
+            "%m-%d"
+            if tick_seconds % DAY_SECONDS == 0 and seconds > HOUR_SECONDS
+            else "%H:%M:%S"
+            if step < 60
+            else "%H:%M"
+        )
+        label = datetime.fromtimestamp(tick_seconds, UTC).strftime(form)
         begin = margin + 2 + column - len(label) // 2
         if begin > len(labels) and begin + len(label) <= margin + 2 + columns:
             rule[column], labels = "┬", labels.ljust(begin) + label

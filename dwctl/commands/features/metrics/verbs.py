@@ -38,7 +38,7 @@ UntilOption = Annotated[str, typer.Option(help="End time, such as 2h or 2026-03-
 
 @frozen
 class Selection:
-    """Which series of a metric are read, and how."""
+    """The options that select and aggregate a metric's series."""
 
     read: Annotated[
         str,
@@ -65,10 +65,10 @@ def list_(
     text: Annotated[str, typer.Argument(help="Only metrics whose name or description contains this text.")] = "",
 ) -> None:
     """List the metrics that the nodes record."""
-    found = client.ask(client.metrics.ListMetrics, client.metrics_pb.ListMetricsRequest(containing=text))
+    reply = client.ask(client.metrics.ListMetrics, client.metrics_pb.ListMetricsRequest(containing=text))
     columns = ("metric", Column(name="kind", rank=1), Column(name="unit", rank=3), Column(name="labels", rank=2))
-    rows = ((m.name, m.kind, m.unit, " ".join(m.labels) or "-", m.description) for m in found.metrics)
-    sink.table(table("metrics", (*columns, "meaning"), rows), as_document(found))
+    rows = ((m.name, m.kind, m.unit, " ".join(m.labels) or "-", m.description) for m in reply.metrics)
+    sink.table(table("metrics", (*columns, "meaning"), rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl metrics query gateway.requests --by status --window 5m")
@@ -83,15 +83,15 @@ def query(
     promql: Annotated[bool, typer.Option("--promql", help="Print the equivalent PromQL query.")] = False,
 ) -> None:
     """Query a metric from the history of all nodes."""
-    span = _span(since, until, step, TABLE_POINTS)
-    found = _ask(client, _query(client, metric, selection), span)
+    span = _parse_time_range(since, until, step, TABLE_POINTS)
+    reply = _run_query(client, _build_query(client, metric, selection), span)
     if promql:
-        sink.value(as_document(found), found.results[0].promql)
+        sink.value(as_document(reply), reply.results[0].promql)
         return
-    sink.table(_values(found, for_people=sink.on_terminal), as_document(found))
-    if selection.where and not found.results[0].series:
+    sink.table(_build_value_table(reply, for_people=sink.on_terminal), as_document(reply))
+    if selection.where and not reply.results[0].series:
         sink.note("no series matches --where; use --by LABEL to see a label's values")
-    note_unreachable(sink, found)
+    note_unreachable(sink, reply)
 
 
 @app.command(epilog="Example: dwctl metrics graph gateway.request.duration --by node --since 3h")
@@ -109,16 +109,16 @@ def graph(
     from dwctl.commands.features.metrics.graph import graph as drawn
 
     width = width_of(sys.stdout)
-    span = _span(since or "1h", until, step, 2 * (width - AXIS_CHARS))
+    span = _parse_time_range(since or "1h", until, step, 2 * (width - AXIS_CHARS))
     with admin(context) as client:
-        found = _ask(client, _query(client, metric, selection), span)
+        reply = _run_query(client, _build_query(client, metric, selection), span)
     if sink.as_json:
-        sink.table(_values(found, for_people=False), as_document(found))
-    elif found.results[0].series:
-        sink.lines(drawn(found, width=width, rows=height, coloured=has_colours(sys.stdout)))
+        sink.table(_build_value_table(reply, for_people=False), as_document(reply))
+    elif reply.results[0].series:
+        sink.lines(drawn(reply, width=width, rows=height, coloured=has_colours(sys.stdout)))
     else:
         print_line("no data in this time range")
-    note_unreachable(sink, found)
+    note_unreachable(sink, reply)
 
 
 def note_unreachable(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
@@ -127,37 +127,37 @@ def note_unreachable(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None
 
 
 def history_seconds(text: str) -> int:
-    """Returns the seconds of "3h", and 0 for no text. Raises InvalidArgument."""
-    return _within_history(text, parse_duration(text)) if text else 0
+    """Parses a duration such as "3h" into seconds, or returns 0 for empty text. Raises InvalidArgument."""
+    return _check_within_history(text, parse_duration(text)) if text else 0
 
 
 def seconds_since(text: str) -> int:
-    """Returns how long ago an instant was, and 0 for no text. Raises InvalidArgument."""
+    """Returns the seconds since the given time, or 0 for empty text. Raises InvalidArgument."""
     now = now_unix_ms()
-    return _within_history(text, (now - parse_since(text, now, code="units.duration")) // 1000) if text else 0
+    return _check_within_history(text, (now - parse_since(text, now, code="units.duration")) // 1000) if text else 0
 
 
-def _within_history(text: str, seconds: int) -> int:
+def _check_within_history(text: str, seconds: int) -> int:
     if seconds > DAYS_MAX * 86_400:
         raise InvalidArgument("dwctl.usage", f"{text} is too long", hint=f"the history covers at most {DAYS_MAX} days")
     return seconds
 
 
-def _span(since: str, until: str, step: str, points: int) -> dict[str, int]:
-    back, end_back = seconds_since(since), seconds_since(until)
-    if since and back <= end_back:
+def _parse_time_range(since: str, until: str, step: str, points: int) -> dict[str, int]:
+    start_age, end_age = seconds_since(since), seconds_since(until)
+    if since and start_age <= end_age:
         raise InvalidArgument(
             "dwctl.usage", "the time range is empty", hint="set --since to an earlier time than --until"
         )
     return {
-        "seconds": back - end_back if since else 0,
-        "step_seconds": history_seconds(step) or (step_for(back - end_back, points) if since else 0),
-        "end_unix_ms": now_unix_ms() - end_back * 1000 if end_back else 0,
+        "seconds": start_age - end_age if since else 0,
+        "step_seconds": history_seconds(step) or (step_for(start_age - end_age, points) if since else 0),
+        "end_unix_ms": now_unix_ms() - end_age * 1000 if end_age else 0,
     }
 
 
-def _query(client: Client, metric: str, selection: Selection) -> metrics_pb2.MetricQuery:
-    made: metrics_pb2.MetricQuery = client.metrics_pb.MetricQuery(
+def _build_query(client: Client, metric: str, selection: Selection) -> metrics_pb2.MetricQuery:
+    metric_query: metrics_pb2.MetricQuery = client.metrics_pb.MetricQuery(
         metric=metric,
         read=selection.read,
         by=[label for labels in selection.by or () for label in labels.split(",")],
@@ -165,25 +165,27 @@ def _query(client: Client, metric: str, selection: Selection) -> metrics_pb2.Met
         window_seconds=history_seconds(selection.window),
     )
     if percentile := _PERCENTILE.fullmatch(selection.read):
-        made.read, made.quantile = "quantile", round(float(percentile[1]) / 100, 9)
+        metric_query.read, metric_query.quantile = "quantile", round(float(percentile[1]) / 100, 9)
     for text in selection.where or ():
         matcher = _MATCHER.fullmatch(text)
         if matcher is None:
             hint = "use the form node=n1, status!=200 or status=~5.."
             raise InvalidArgument("dwctl.usage", f"{text[:64]!r} is not a valid label matcher", hint=hint)
-        value = re.sub(r'^"(.*)"$', r"\1", matcher[3])  # PromQL has the quotes
-        made.where.add(label=matcher[1].lower(), match=matcher[2], value=value)
-    return made
+        value = re.sub(r'^"(.*)"$', r"\1", matcher[3])  # accept PromQL-style quotes
+        metric_query.where.add(label=matcher[1].lower(), match=matcher[2], value=value)
+    return metric_query
 
 
-def _ask(client: Client, asked: metrics_pb2.MetricQuery, span: dict[str, int]) -> metrics_pb2.QueryMetricsReply:
-    request = client.metrics_pb.QueryMetricsRequest(queries=[asked], **span)
+def _run_query(
+    client: Client, metric_query: metrics_pb2.MetricQuery, span: dict[str, int]
+) -> metrics_pb2.QueryMetricsReply:
+    request = client.metrics_pb.QueryMetricsRequest(queries=[metric_query], **span)
     return client.ask(client.metrics.QueryMetrics, request, seconds=STATUS_SECONDS)
 
 
-def _values(found: metrics_pb2.QueryMetricsReply, *, for_people: bool) -> Table:
-    """Returns a row for each point. Programs get the values exactly, in the metric's own unit."""
-    result = found.results[0]
+def _build_value_table(reply: metrics_pb2.QueryMetricsReply, *, for_people: bool) -> Table:
+    """Returns a table with a row per point. Unless `for_people` is set, values are exact and unscaled."""
+    result = reply.results[0]
     labels = list(result.query.by)
     rows = (
         (
