@@ -303,7 +303,8 @@ def _format_report(document: Mapping[str, Any]) -> Iterator[str]:
     for name, field in (("RTO", "rto"), ("RTO", "client_rto"), ("RPO", "rpo")):
         if figure := document.get(field):
             basis = f": {figure['basis']}" if field == "client_rto" else ""
-            yield f"{name:>9}  {_format_seconds(figure['seconds'])} (objective {_format_seconds(figure['objective_seconds'])}){basis}"
+            objective = _format_seconds(figure["objective_seconds"])
+            yield f"{name:>9}  {_format_seconds(figure['seconds'])} (objective {objective}){basis}"
     yield from (f"{'why':>9}  {text}" for text in document["failures"])
 
 

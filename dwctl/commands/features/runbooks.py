@@ -1,4 +1,4 @@
-"""dwctl runbook: procedures that the cluster checks, rehearses and runs."""
+"""dwctl runbook: validates, tests and runs runbooks."""
 
 from __future__ import annotations
 
@@ -37,9 +37,12 @@ REHEARSE_SECONDS = 150.0
 @app.command("list", epilog="Example: dwctl runbook list")
 def list_(client: Client, sink: Output) -> None:
     """List the built-in and stored runbooks."""
-    found = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
-    rows = [(one.name, one.summary, " ".join(p.name for p in one.parameters if p.required)) for one in found.runbooks]
-    sink.table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(found))
+    reply = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
+    rows = [
+        (runbook.name, runbook.summary, " ".join(p.name for p in runbook.parameters if p.required))
+        for runbook in reply.runbooks
+    ]
+    sink.table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl runbook show region-failover --source")
@@ -50,11 +53,11 @@ def show(
     context: ContextOption = None,
 ) -> None:
     """Show a runbook's purpose, parameters and steps."""
-    found = _linted(runbook, context, sink)
+    info = _lint_or_raise(runbook, context, sink)
     if source or sink.as_json:
-        sink.value(as_document(found), found.source.rstrip())
+        sink.value(as_document(info), info.source.rstrip())
         return
-    page.show_markdown(f"**{found.name}**: {found.summary}\n\n{found.description}")
+    page.show_markdown(f"**{info.name}**: {info.summary}\n\n{info.description}")
     print_line("")
     rows = [
         (
@@ -63,10 +66,10 @@ def show(
             "required" if p.required else p.default_value,
             " ".join(p.description.split()),
         )
-        for p in found.parameters
+        for p in info.parameters
     ]
     sink.table(table("parameters", ("parameter", "type", "default", "meaning"), rows), {})
-    print_line("\n".join(("", *found.outline)))
+    print_line("\n".join(("", *info.outline)))
 
 
 @app.command(epilog="Example: dwctl runbook lint ours.yaml")
@@ -82,7 +85,7 @@ def lint(
     A file needs no cluster. Prints each problem with its line number, and exits 2 if there are any.
     """
     sink.value(
-        as_document(_linted(runbook, context, sink, here=not (context or _is_stored(runbook)))),
+        as_document(_lint_or_raise(runbook, context, sink, here=not (context or _is_stored(runbook)))),
         f"{runbook}: no problems",
     )
 
@@ -106,17 +109,17 @@ def run(
     A dry run is shown first unless you pass --yes. Use `dwctl job cancel` to undo a run.
     """
     with admin(context) as client:
-        order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
+        request = _build_run_request(client, runbook, parameters, secret, scripts=allow_scripts)
         if dry_run or not yes:
-            found = client.ask(client.runbooks.RehearseRunbook, order, seconds=REHEARSE_SECONDS)
+            rehearsal = client.ask(client.runbooks.RehearseRunbook, request, seconds=REHEARSE_SECONDS)
             if dry_run or not sink.as_json:
-                _show(found, sink, _dry_run_summary(found))
-            if dry_run and found.outcome:
-                raise SafetyRefused("runbook.would_fail", f"the run would fail at {found.outcome}")
+                _show_run(rehearsal, sink, _summarize_dry_run(rehearsal))
+            if dry_run and rehearsal.outcome:
+                raise SafetyRefused("runbook.would_fail", f"the run would fail at {rehearsal.outcome}")
             if dry_run:
                 return
         confirm(f"Run {runbook}?", yes=yes)
-        started = client.change(client.runbooks.StartRunbook, order)
+        started = client.change(client.runbooks.StartRunbook, request)
     if wait:
         Follower(started.job, context, sink, scripts=allow_scripts).follow()
     else:
@@ -139,13 +142,13 @@ def try_out(
 
     Steps are approved automatically, and the cluster is removed afterwards.
     """
-    source = _linted(runbook, None, sink, here=not _is_stored(runbook)).source
+    source = _lint_or_raise(runbook, None, sink, here=not _is_stored(runbook)).source
     sink.note("starting a scratch cluster")
-    with trial(nodes=nodes, regions=regions, answers=_pairs(answer)) as scratch:
+    with trial(nodes=nodes, regions=regions, answers=_parse_pairs(answer)) as scratch:
         with admin(scratch.context) as client:
-            order = _order(client, runbook, parameters, secret, scripts=allow_scripts)
-            order.runbook.name, order.runbook.source = "", source
-            job = client.change(client.runbooks.StartRunbook, order).job
+            request = _build_run_request(client, runbook, parameters, secret, scripts=allow_scripts)
+            request.runbook.name, request.runbook.source = "", source
+            job = client.change(client.runbooks.StartRunbook, request).job
         Follower(job, scratch.context, sink, scripts=allow_scripts, attend=partial(scratch.attend, job)).follow()
 
 
@@ -161,16 +164,16 @@ def approve(
 ) -> None:
     """Approve a step of a run that another person started."""
     if not yes:
-        seen = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
-        waiting = [one.step for one in seen.steps if one.wants == "approval"]
+        current_run = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
+        waiting = [run_step.step for run_step in current_run.steps if run_step.wants == "approval"]
         if not (step := step or next(iter(waiting), "")):
             raise SafetyRefused("runbook.not_waiting", f"{job} is not waiting for approval")
         if not sink.as_json:
-            _show(seen, sink, f"to see the next steps, run `dwctl runbook status {job} --source`")
+            _show_run(current_run, sink, f"to see the next steps, run `dwctl runbook status {job} --source`")
     confirm(f"{'Reject' if refuse else 'Approve'} {step} of {job}?", yes=yes)
-    word = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
-    found = client.change(client.runbooks.ApproveRunbookStep, word)
-    sink.value(as_document(found), f"{'rejected' if refuse else 'approved'} {found.step}\n{found.next}".strip())
+    request = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
+    reply = client.change(client.runbooks.ApproveRunbookStep, request)
+    sink.value(as_document(reply), f"{'rejected' if refuse else 'approved'} {reply.step}\n{reply.next}".strip())
 
 
 @app.command(epilog="Example: dwctl runbook answer j142 high")
@@ -184,9 +187,9 @@ def answer(
     step: StepOption = "",
 ) -> None:
     """Answer a run's question, or report the outcome of an interrupted step."""
-    word = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
-    found = client.change(client.runbooks.AnswerRunbookStep, word)
-    sink.value(as_document(found), f"answered {found.step}")
+    request = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
+    reply = client.change(client.runbooks.AnswerRunbookStep, request)
+    sink.value(as_document(reply), f"answered {reply.step}")
 
 
 @app.command(epilog="Example: dwctl runbook status j142 --follow")
@@ -205,11 +208,11 @@ def status(
         Follower(job, context, sink, scripts=allow_scripts).follow()
         return
     with admin(context) as client:
-        found = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
+        reply = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
     if source:
-        sink.value(page.document(found), found.source.rstrip())
+        sink.value(page.document(reply), reply.source.rstrip())
     else:
-        _show(found, sink, "; ".join(filter(None, (f"{found.job} {found.state}", found.outcome))))
+        _show_run(reply, sink, "; ".join(filter(None, (f"{reply.job} {reply.state}", reply.outcome))))
 
 
 @app.command(epilog="Example: dwctl runbook history region-failover")
@@ -217,56 +220,58 @@ def history(
     client: Client, sink: Output, runbook: Annotated[str, typer.Argument(help="Only the runs of this runbook.")] = ""
 ) -> None:
     """List recent runs, newest first."""
-    found = client.ask(client.runbooks.ListRunbookRuns, client.runbooks_pb.ListRunbookRunsRequest(runbook=runbook))
+    reply = client.ask(client.runbooks.ListRunbookRuns, client.runbooks_pb.ListRunbookRunsRequest(runbook=runbook))
     columns = (
         *("run", "runbook", Column(name="state", is_state=True), "began", Column(name="took", is_number=True)),
         *(Column(name="by", rank=1), Column(name="outcome", rank=2)),
     )
-    sink.table(table("runs", columns, map(_row, found.runs)), as_document(found))
+    sink.table(table("runs", columns, map(_format_run, reply.runs)), as_document(reply))
 
 
-def _row(one: pb.RunbookRun) -> tuple[str, ...]:
-    took = format_duration(max(0, one.ended_unix_ms - one.began_unix_ms) / 1000) if one.ended_unix_ms else "-"
-    return one.job, one.runbook, one.state, when(one.began_unix_ms), took, one.started_by, one.outcome
+def _format_run(record: pb.RunbookRun) -> tuple[str, ...]:
+    took = format_duration(max(0, record.ended_unix_ms - record.began_unix_ms) / 1000) if record.ended_unix_ms else "-"
+    return record.job, record.runbook, record.state, when(record.began_unix_ms), took, record.started_by, record.outcome
 
 
-def _show(found: pb.RunbookRun, sink: Output, last: str) -> None:
+def _show_run(record: pb.RunbookRun, sink: Output, footer: str) -> None:
     if not sink.as_json:
-        page.show_head(found)
-        for step in found.steps:
+        page.show_head(record)
+        for step in record.steps:
             page.show_step(step)
-    sink.value(page.document(found), f"\n{last}")
+    sink.value(page.document(record), f"\n{footer}")
 
 
-def _dry_run_summary(found: pb.RunbookRun) -> str:
+def _summarize_dry_run(rehearsal: pb.RunbookRun) -> str:
     words = {"done": "checked", "planned": "planned", "unsure": "unknown until a real run", "failed": "FAILED"}
-    states = [step.state for step in found.steps]
+    states = [step.state for step in rehearsal.steps]
     counts = ", ".join(f"{states.count(state)} {word}" for state, word in words.items() if state in states)
     return f"nothing was changed; steps: {counts or 'all skipped'}"
 
 
-def _linted(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
+def _lint_or_raise(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
     if here:
         import dwd.node.features  # noqa: F401 - it registers what the features declare
         from dwd.features.runbooks.api.lint import linted
 
-        found = linted(_choice(runbook))
+        info = linted(_resolve_runbook(runbook))
     else:
         with admin(context) as client:
-            found = client.ask(client.runbooks.LintRunbook, _choice(runbook))
-    if found.problems:
-        sink.value(as_document(found), "\n".join(f"{runbook}:{one.line}: {one.message}" for one in found.problems))
+            info = client.ask(client.runbooks.LintRunbook, _resolve_runbook(runbook))
+    if info.problems:
+        sink.value(
+            as_document(info), "\n".join(f"{runbook}:{problem.line}: {problem.message}" for problem in info.problems)
+        )
         raise InvalidArgument("runbook.invalid", f"{runbook} is not valid", hint="see `dwctl help runbooks.md`")
-    return found
+    return info
 
 
-def _order(
+def _build_run_request(
     client: Client, runbook: str, parameters: list[str] | None, secrets: list[str] | None, *, scripts: bool
 ) -> pb.RunbookOrder:
     order: pb.RunbookOrder = client.runbooks_pb.RunbookOrder(
-        runbook=_choice(runbook),
-        parameters=_pairs(parameters),
-        secrets={name: _secret(name, file) for name, file in _pairs(secrets).items()},
+        runbook=_resolve_runbook(runbook),
+        parameters=_parse_pairs(parameters),
+        secrets={name: _read_secret(name, file) for name, file in _parse_pairs(secrets).items()},
         allow_scripts=scripts,
     )
     return order
@@ -282,21 +287,21 @@ def _is_stored(runbook: str) -> bool:
     return not (_is_file(runbook) or is_built_in(runbook))
 
 
-def _choice(runbook: str) -> pb.RunbookChoice:
+def _resolve_runbook(runbook: str) -> pb.RunbookChoice:
     from dwd.pb.admin.v1.runbooks_pb2 import RunbookChoice
 
     with blaming(runbook, code="runbook.file"):
         return RunbookChoice(source=read_text(runbook)) if _is_file(runbook) else RunbookChoice(name=runbook)
 
 
-def _secret(name: str, file: str) -> str:
-    """The error does not name the file, because a secret may have been typed in its place."""
+def _read_secret(name: str, file: str) -> str:
+    """Reads a secret parameter from a file. Errors omit the file name, which may be a secret typed by mistake."""
     with blaming(f"the file of {name}", code="runbook.file"):
         return read_secret(file, whole=True)
 
 
-def _pairs(words: list[str] | None) -> dict[str, str]:
-    found = dict(word.split("=", 1) for word in words or () if "=" in word)
-    if len(found) != len(words or ()):
+def _parse_pairs(words: list[str] | None) -> dict[str, str]:
+    pairs = dict(word.split("=", 1) for word in words or () if "=" in word)
+    if len(pairs) != len(words or ()):
         raise InvalidArgument("runbook.parameter", "expected NAME=VALUE pairs with unique names")
-    return found
+    return pairs

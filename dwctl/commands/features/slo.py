@@ -1,4 +1,4 @@
-"""dwctl slo: objectives, their error budgets, and the monthly reports."""
+"""dwctl slo: manages service level objectives, and shows error budgets and monthly reports."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _BURN_RANKS = {"5m": 0, "30m": 6, "1h": 1, "6h": 4, "3d": 5}
 @app.command(epilog="Example: dwctl slo status; dwctl slo status --month last")
 def status(client: Client, sink: Output, month: MonthOption = "") -> None:
     """Show the remaining error budget and burn rate of each objective."""
-    found = client.ask(client.slos.GetSloStatus, client.slos_pb.GetSloStatusRequest(month=month))
+    reply = client.ask(client.slos.GetSloStatus, client.slos_pb.GetSloStatusRequest(month=month))
     columns: tuple[str | Column, ...] = (
         "objective",
         Column(name="state", is_state=True),
@@ -42,8 +42,8 @@ def status(client: Client, sink: Output, month: MonthOption = "") -> None:
         Column(name="minutes left", is_number=True),
         *(Column(name=f"burn {window}", rank=rank, is_number=True) for window, rank in _BURN_RANKS.items()),
     )
-    sink.table(table("objectives", columns, map(_status_row, found.objectives)), as_document(found))
-    for line in (*_maintenance(found), *found.notes):
+    sink.table(table("objectives", columns, map(_format_status_row, reply.objectives)), as_document(reply))
+    for line in (*_describe_maintenance(reply), *reply.notes):
         sink.note(line)
 
 
@@ -56,20 +56,22 @@ def explain(
 ) -> None:
     """Show what consumed an error budget: nodes, buckets, error codes and related events."""
     request = client.slos_pb.ExplainObjectiveRequest(name=objective, month=month)
-    found = client.ask(client.slos.ExplainObjective, request)
-    consumers, episodes = _consumers_table(found), _episodes_table(found)
-    tables = [consumers] if sink.as_json else [one for one in (consumers, episodes) if one.rows]
-    sink.page([*_explanation_lines(found), *_maintenance(found)], tables, as_document(found))
-    for note in found.notes:
+    explanation = client.ask(client.slos.ExplainObjective, request)
+    consumers, episodes = _build_consumers_table(explanation), _build_episodes_table(explanation)
+    tables = [consumers] if sink.as_json else [section for section in (consumers, episodes) if section.rows]
+    sink.page(
+        [*_format_explanation(explanation), *_describe_maintenance(explanation)], tables, as_document(explanation)
+    )
+    for note in explanation.notes:
         sink.note(note)
 
 
 @app.command("list", epilog="Example: dwctl slo list")
 def list_(client: Client, sink: Output) -> None:
     """List the tier's objectives and the custom objectives."""
-    found = client.ask(client.slos.ListObjectives, client.slos_pb.ListObjectivesRequest())
-    rows = ((one.name, one.source, one.promise) for one in found.objectives)
-    sink.table(table("objectives", ("objective", "from", "promise"), rows), as_document(found))
+    reply = client.ask(client.slos.ListObjectives, client.slos_pb.ListObjectivesRequest())
+    rows = ((objective.name, objective.source, objective.promise) for objective in reply.objectives)
+    sink.table(table("objectives", ("objective", "from", "promise"), rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl slo apply deploy/slo.yaml --dry-run")
@@ -90,11 +92,15 @@ def apply(
     with blaming(file, code="slo.file"):
         source = read_text(file)
     request = client.slos_pb.ApplyObjectivesRequest(openslo=source, dry_run=dry_run)
-    found = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)
-    changes = {"add": found.added, "change": found.changed, "remove": found.removed}
-    lines = [f"{verb} {one.name}: {one.promise}" for verb, some in changes.items() for one in some]
+    reply = (client.ask if dry_run else client.change)(client.slos.ApplyObjectives, request)
+    changes = {"add": reply.added, "change": reply.changed, "remove": reply.removed}
+    lines = [
+        f"{verb} {objective.name}: {objective.promise}"
+        for verb, objectives in changes.items()
+        for objective in objectives
+    ]
     verdict = "no changes" if not lines else "dry run: nothing was changed" if dry_run else "applied"
-    sink.value(as_document(found), "\n".join([*lines, verdict]))
+    sink.value(as_document(reply), "\n".join([*lines, verdict]))
 
 
 @app.command(epilog="Example: dwctl slo report --month this --out slo.pdf; dwctl slo report --list")
@@ -116,67 +122,74 @@ def report(
         )
     if stored:
         months = client.ask(client.slos.ListSloReports, client.slos_pb.ListSloReportsRequest())
-        sink.table(table("reports", ("month",), ((one,) for one in months.months)), as_document(months))
+        sink.table(table("reports", ("month",), ((name,) for name in months.months)), as_document(months))
         return
 
     def fetch(name: str, form: str) -> pb.SloReportFile:
         request = client.slos_pb.GetSloReportRequest(month=name, format=form)
-        found: pb.SloReportFile = client.ask(client.slos.GetSloReport, request, seconds=REPORT_SECONDS)
-        return found
+        reply: pb.SloReportFile = client.ask(client.slos.GetSloReport, request, seconds=REPORT_SECONDS)
+        return reply
 
-    found = fetch(month, "markdown")
+    markdown = fetch(month, "markdown")
     for path in files:
         form = FORMATS[path.suffix.lower()]
-        _write(path, (found if form == "markdown" else fetch(found.month, form)).content)
-    text = found.content.decode(errors="replace").rstrip()
-    document = {"month": found.month, "final": found.final, "markdown": text, "files": [str(path) for path in files]}
+        _write(path, (markdown if form == "markdown" else fetch(markdown.month, form)).content)
+    text = markdown.content.decode(errors="replace").rstrip()
+    document = {
+        "month": markdown.month,
+        "final": markdown.final,
+        "markdown": text,
+        "files": [str(path) for path in files],
+    }
     if files or sink.as_json:
-        sink.value(document, "\n".join(f"wrote the report for {found.month} to {path}" for path in files))
+        sink.value(document, "\n".join(f"wrote the report for {markdown.month} to {path}" for path in files))
     else:
-        print_exact(text)  # a table of Markdown does not survive broken lines
-        sink.note(f"this output is Markdown; for a PDF, run: dwctl slo report --month {found.month} --out slo.pdf")
+        print_exact(text)  # line wrapping would break Markdown tables
+        sink.note(f"this output is Markdown; for a PDF, run: dwctl slo report --month {markdown.month} --out slo.pdf")
 
 
-def _status_row(one: pb.ObjectiveStanding) -> tuple[str, ...]:
-    rates = {burn.window: _rate(burn.rate) for burn in one.burn if burn.HasField("rate")}
+def _format_status_row(slo: pb.ObjectiveStanding) -> tuple[str, ...]:
+    rates = {burn.window: _rate(burn.rate) for burn in slo.burn if burn.HasField("rate")}
     return (
-        one.objective.name,
-        one.state,
-        f"{one.objective.target * 100:.8g}%",
-        _percent(one.attained, 3) if one.HasField("attained") else "-",
-        _percent(one.budget_left, 1) if one.HasField("budget_left") else "-",
-        f"{one.minutes_left:.2f}" if one.HasField("minutes_left") else "-",
+        slo.objective.name,
+        slo.state,
+        f"{slo.objective.target * 100:.8g}%",
+        _format_percent(slo.attained, 3) if slo.HasField("attained") else "-",
+        _format_percent(slo.budget_left, 1) if slo.HasField("budget_left") else "-",
+        f"{slo.minutes_left:.2f}" if slo.HasField("minutes_left") else "-",
         *(rates.get(window, "-") for window in _BURN_RANKS),
     )
 
 
-def _explanation_lines(found: pb.ObjectiveExplanation) -> Iterator[str]:
-    one, unit = found.standing, found.standing.objective.unit
-    over = f"in {found.period.name}" if found.period.name[:4].isdigit() else f"in the last {found.period.name}"
-    yield f"{one.objective.name}: {one.objective.promise}"
-    if one.HasField("attained"):
-        counts = _bad_of(one.bad, one.total, unit)
-        yield f"{one.state}: {_percent(one.attained, 3)} {over}, with {counts}"
-        minutes = f"{one.minutes_left:.2f} of {one.budget_minutes:.2f} minutes, " * one.HasField("minutes_left")
-        yield f"budget left: {minutes}{_percent(one.budget_left, 1)}"
+def _format_explanation(reply: pb.ObjectiveExplanation) -> Iterator[str]:
+    slo, unit = reply.standing, reply.standing.objective.unit
+    period = f"in {reply.period.name}" if reply.period.name[:4].isdigit() else f"in the last {reply.period.name}"
+    yield f"{slo.objective.name}: {slo.objective.promise}"
+    if slo.HasField("attained"):
+        counts = _format_bad_count(slo.bad, slo.total, unit)
+        yield f"{slo.state}: {_format_percent(slo.attained, 3)} {period}, with {counts}"
+        minutes = f"{slo.minutes_left:.2f} of {slo.budget_minutes:.2f} minutes, " * slo.HasField("minutes_left")
+        yield f"budget left: {minutes}{_format_percent(slo.budget_left, 1)}"
     else:
-        yield f"no data was recorded {over}"
-    if rates := [f"{_rate(burn.rate)} over {burn.window}" for burn in one.burn if burn.HasField("rate")]:
+        yield f"no data was recorded {period}"
+    if rates := [f"{_rate(burn.rate)} over {burn.window}" for burn in slo.burn if burn.HasField("rate")]:
         yield f"burn rate: {', '.join(rates)}"
-    if one.excluded_total:
-        yield f"excluded: {_bad_of(one.excluded_bad, one.excluded_total, unit)}"
+    if slo.excluded_total:
+        yield f"excluded: {_format_bad_count(slo.excluded_bad, slo.excluded_total, unit)}"
 
 
-def _consumers_table(found: pb.ObjectiveExplanation) -> Table:
-    unit, kinds = found.standing.objective.unit, {"node": found.nodes, "bucket": found.buckets, "code": found.codes}
+def _build_consumers_table(reply: pb.ObjectiveExplanation) -> Table:
+    unit, kinds = reply.standing.objective.unit, {"node": reply.nodes, "bucket": reply.buckets, "code": reply.codes}
     columns = ("consumed by", "name", Column(name="bad", is_number=True), Column(name="share", is_number=True))
     rows = (
-        (kind, one.name, _amount(one.bad, unit), f"{one.share:.0%}") for kind, some in kinds.items() for one in some
+        (kind, consumer.name, _format_amount(consumer.bad, unit), f"{consumer.share:.0%}")
+        for kind, consumers in kinds.items()
+        for consumer in consumers
     )
     return table("consumers", columns, rows)
 
 
-def _episodes_table(found: pb.ObjectiveExplanation) -> Table:
+def _build_episodes_table(reply: pb.ObjectiveExplanation) -> Table:
     columns = (
         "episode",
         Column(name="within", rank=1, is_number=True),
@@ -185,22 +198,22 @@ def _episodes_table(found: pb.ObjectiveExplanation) -> Table:
     )
     rows = (
         (
-            when(one.from_unix_ms),
-            format_duration((one.to_unix_ms - one.from_unix_ms) / 1000),
-            f"{one.share:.0%}",
-            f"{one.event} {one.event_text}" if one.event else "-",
+            when(episode.from_unix_ms),
+            format_duration((episode.to_unix_ms - episode.from_unix_ms) / 1000),
+            f"{episode.share:.0%}",
+            f"{episode.event} {episode.event_text}" if episode.event else "-",
         )
-        for one in found.episodes
+        for episode in reply.episodes
     )
     return table("episodes", columns, rows)
 
 
-def _maintenance(found: pb.SloStatus | pb.ObjectiveExplanation) -> Iterator[str]:
-    for one in found.maintenance:
-        yield f"maintenance is excluded from {when(one.from_unix_ms)} to {when(one.to_unix_ms)}: {one.why}"
+def _describe_maintenance(reply: pb.SloStatus | pb.ObjectiveExplanation) -> Iterator[str]:
+    for span in reply.maintenance:
+        yield f"maintenance is excluded from {when(span.from_unix_ms)} to {when(span.to_unix_ms)}: {span.why}"
 
 
-def _percent(share: float, digits: int) -> str:
+def _format_percent(share: float, digits: int) -> str:
     return f"{percent_down(share, digits):.{digits}f}%"
 
 
@@ -208,11 +221,11 @@ def _rate(rate: float) -> str:
     return f"{rate:.1f}x" if rate < 100 else f"{rate:.0f}x"
 
 
-def _bad_of(bad: float, total: float, unit: str) -> str:
-    return f"{_amount(bad, unit) if unit == 'seconds' else f'{bad:,.0f}'} bad of {_amount(total, unit)}"
+def _format_bad_count(bad: float, total: float, unit: str) -> str:
+    return f"{_format_amount(bad, unit) if unit == 'seconds' else f'{bad:,.0f}'} bad of {_format_amount(total, unit)}"
 
 
-def _amount(count: float, unit: str) -> str:
+def _format_amount(count: float, unit: str) -> str:
     if unit == "seconds":
         return f"{count:.0f} s" if count < 60 else format_duration(count)
     return f"{count:,.0f} {unit.removesuffix('s') if count == 1 else unit}"

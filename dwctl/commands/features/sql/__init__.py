@@ -1,1 +1,1 @@
-"""dwctl sql: runs queries, and shows those of everybody."""
+"""dwctl sql: runs queries and shows the query activity of all users."""

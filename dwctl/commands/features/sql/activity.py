@@ -35,9 +35,9 @@ _COLUMNS = (
 @app.command(epilog="Example: dwctl sql running")
 def running(client: Client, sink: Output, user: UserOption = "") -> None:
     """List queued and running queries on all nodes."""
-    found = client.ask(client.sql.ListQueries, client.sql_pb.ListQueriesRequest(user=user, limit=LISTED_MAX))
-    # The id stays at any width, because `cancel` needs it.
-    _show(sink, "active queries", (Column(name="query"), *_COLUMNS[1:]), found)
+    reply = client.ask(client.sql.ListQueries, client.sql_pb.ListQueriesRequest(user=user, limit=LISTED_MAX))
+    # The ID is shown at any terminal width, because `cancel` needs it.
+    _show_queries(sink, "active queries", (Column(name="query"), *_COLUMNS[1:]), reply)
 
 
 @app.command(epilog="Example: dwctl sql history --user user/ann")
@@ -56,8 +56,8 @@ def history(
     sql:Query`.
     """
     request = client.sql_pb.ListQueriesRequest(ended=True, user=user, suspicious=suspicious, limit=limit)
-    found = client.ask(client.sql.ListQueries, request)
-    _show(sink, "queries", _COLUMNS, found)
+    reply = client.ask(client.sql.ListQueries, request)
+    _show_queries(sink, "queries", _COLUMNS, reply)
 
 
 @app.command(epilog="Example: dwctl sql cancel 3f1c0a9d5e7b2c41")
@@ -77,42 +77,42 @@ def usage(
     days: Annotated[int, typer.Option(min=1, max=31, help="Number of days to show, including today.")] = 1,
 ) -> None:
     """Show the queries and scanned bytes charged to each user. Days are in UTC."""
-    found = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
+    reply = client.ask(client.sql.GetSqlUsage, client.sql_pb.GetSqlUsageRequest(days=days))
     figures = (Column(name=name, is_number=True) for name in ("queries", "scanned", "left"))
     rows = (
         (
-            one.user,
-            one.day,
-            str(one.queries),
-            format_bytes(one.scanned_bytes),
-            format_bytes(max(0, found.daily_bytes - one.scanned_bytes)) if found.HasField("daily_bytes") else "-",
+            charge.user,
+            charge.day,
+            str(charge.queries),
+            format_bytes(charge.scanned_bytes),
+            format_bytes(max(0, reply.daily_bytes - charge.scanned_bytes)) if reply.HasField("daily_bytes") else "-",
         )
-        for one in found.charges
+        for charge in reply.charges
     )
-    sink.table(table("charges", ("user", "day", *figures), rows), as_document(found))
+    sink.table(table("charges", ("user", "day", *figures), rows), as_document(reply))
 
 
-def _show(sink: Output, title: str, columns: tuple[Column, ...], found: sql_pb2.ListQueriesReply) -> None:
+def _show_queries(sink: Output, title: str, columns: tuple[Column, ...], reply: sql_pb2.ListQueriesReply) -> None:
     rows = (
         (
-            one.id,
-            when(one.began_unix_ms),
-            one.node,
-            one.user,
-            one.door,
-            one.state,
-            format_duration(one.seconds),
-            str(one.rows),
-            format_bytes(one.scanned_bytes),
-            _text(one),
+            query.id,
+            when(query.began_unix_ms),
+            query.node,
+            query.user,
+            query.door,
+            query.state,
+            format_duration(query.seconds),
+            str(query.rows),
+            format_bytes(query.scanned_bytes),
+            _describe_query(query),
         )
-        for one in found.queries
+        for query in reply.queries
     )
-    sink.table(table(title, columns, rows), as_document(found))
-    if found.silent_nodes:
-        sink.note(f"no response from {first_few(found.silent_nodes)}; their queries are not listed")
+    sink.table(table(title, columns, rows), as_document(reply))
+    if reply.silent_nodes:
+        sink.note(f"no response from {first_few(reply.silent_nodes)}; their queries are not listed")
 
 
-def _text(query: sql_pb2.QueryInfo) -> str:
+def _describe_query(query: sql_pb2.QueryInfo) -> str:
     remarks = ", ".join(filter(None, (query.code, *query.techniques)))
     return f"{query.shape} [{remarks}]" if remarks else query.shape

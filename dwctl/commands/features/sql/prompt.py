@@ -1,4 +1,4 @@
-"""Prompts for one query after the other, with line editing and a history."""
+"""Provides the interactive SQL prompt, with line editing and history."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ _QUIT = frozenset({"\\q", "quit", "exit"})
 
 
 def converse(run: Callable[[str], None], sink: Output) -> None:
-    """Returns at Ctrl-D. A query that fails or is cancelled ends only itself."""
+    """Reads and runs queries until the user exits. A failed or canceled query does not end the session."""
     sink.note("End each query with a semicolon. Type SHOW TABLES; to list tables. Press Ctrl-D to exit.")
-    with _line_editing():
-        while (text := _next_query(sink)) is not None:
+    with _enable_line_editing():
+        while (text := _read_query(sink)) is not None:
             try:
                 with suppress(KeyboardInterrupt):
                     run(text)
@@ -26,8 +26,8 @@ def converse(run: Callable[[str], None], sink: Output) -> None:
 
 
 @contextmanager
-def _line_editing() -> Iterator[None]:
-    """Loads the history and saves it afterwards. A Python that was built without readline has neither."""
+def _enable_line_editing() -> Iterator[None]:
+    """Loads the history and saves it on exit. Does nothing if Python was built without readline."""
     try:
         import readline
     except ImportError:
@@ -46,8 +46,8 @@ def _line_editing() -> Iterator[None]:
             readline.write_history_file(history)
 
 
-def _next_query(sink: Output) -> str | None:
-    """Returns the lines up to one that ends in a semicolon, or None to leave. Ctrl-C drops what was typed."""
+def _read_query(sink: Output) -> str | None:
+    """Reads lines until one ends in a semicolon. Returns None if the user exits. Ctrl-C discards the input."""
     lines: list[str] = []
     while not (lines and lines[-1].rstrip().endswith(";")):
         try:

@@ -1,4 +1,4 @@
-"""dwctl sql query, which `dwctl sql TEXT` is short for."""
+"""dwctl sql query: runs a query. `dwctl sql TEXT` is its short form."""
 
 from __future__ import annotations
 
@@ -56,31 +56,31 @@ def query(
     On a terminal and without a query, it starts an interactive prompt. Ctrl-C cancels a query.
     """
     if text and file:
-        raise _usage("a query and --file cannot be used together", "pass only one of them")
+        raise _make_usage_error("a query and --file cannot be used together", "pass only one of them")
     if explain + analyze + arrow > 1 or (arrow and sink.as_json):
         hint = "pass only one of --explain, --analyze and --arrow; --arrow also excludes other output formats"
-        raise _usage("invalid combination of options", hint)
+        raise _make_usage_error("invalid combination of options", hint)
     if arrow and sys.stdout.isatty():
-        raise _usage("cannot write Arrow output to a terminal", "redirect the output to a file or pipe")
+        raise _make_usage_error("cannot write Arrow output to a terminal", "redirect the output to a file or pipe")
     if not re.fullmatch(r"[a-z-]*", purpose):
-        raise _usage("invalid --purpose", "run `dwctl compliance grant list` to see your purposes")
+        raise _make_usage_error("invalid --purpose", "run `dwctl compliance grant list` to see your purposes")
     options = QueryOptions(
-        parameters=_parameters(param or ()),
+        parameters=_parse_parameters(param or ()),
         mode="explain" if explain else "analyze" if analyze else "run",
         arrow=arrow,
         timeout_seconds=parse_duration(timeout) if timeout else 0,
         purpose=purpose,
     )
-    prompts = not text and file is None and can_ask()
+    interactive = not text and file is None and can_ask()
     if param and text and not re.search(r"[$?]", text):
         hint = "put the query in single quotes, because the shell expands $name inside double quotes"
-        raise _usage("--param was passed, but the query has no parameters", hint)
-    if not prompts:
+        raise _make_usage_error("--param was passed, but the query has no parameters", hint)
+    if not interactive:
         with blaming(file or "standard input", code="dwctl.usage"):
             text = text or decode(read_bytes(file or STANDARD_INPUT))  # a literal keeps its line ends
     with admin(context) as client:
         run = partial(ask, client, sink, options)
-        if prompts:
+        if interactive:
             from dwctl.commands.features.sql.prompt import converse
 
             converse(run, sink)
@@ -88,19 +88,19 @@ def query(
             run(text)
 
 
-def _parameters(words: list[str] | tuple[()]) -> dict[str, dict[str, object]]:
-    """Returns the fields of a SqlValue for each name. The node reads the values."""
-    found: dict[str, dict[str, object]] = {}
+def _parse_parameters(words: list[str] | tuple[()]) -> dict[str, dict[str, object]]:
+    """Parses --param options into SqlValue fields by name. The node converts the values to their types."""
+    parameters: dict[str, dict[str, object]] = {}
     for word in words:
         if (match := _PARAMETER.fullmatch(word)) is None:
-            raise _usage("--param must have the form NAME=VALUE", "use the form -p city=Oslo or -p n:int=10")
+            raise _make_usage_error("--param must have the form NAME=VALUE", "use the form -p city=Oslo or -p n:int=10")
         name, kind, value = match["name"], match["kind"] or "text", match["value"]
-        if name in found:
-            raise _usage(f"duplicate parameter {name}", f"to pass a list, use -p {name}:{kind}[]=A,B")
+        if name in parameters:
+            raise _make_usage_error(f"duplicate parameter {name}", f"to pass a list, use -p {name}:{kind}[]=A,B")
         items = [{"type": kind, "value": item} for item in value.split(",") if value]
-        found[name] = {"type": "list", "items": items} if match["listed"] else {"type": kind, "value": value}
-    return found
+        parameters[name] = {"type": "list", "items": items} if match["listed"] else {"type": kind, "value": value}
+    return parameters
 
 
-def _usage(message: str, hint: str) -> InvalidArgument:
+def _make_usage_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("dwctl.usage", message, hint=hint)

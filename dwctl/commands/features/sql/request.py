@@ -37,7 +37,10 @@ class QueryOptions:
 
 
 def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
-    """Raises DwError, also after some rows were printed. Ctrl-C cancels the query."""
+    """Runs a query and prints its result. Ctrl-C cancels it.
+
+    Raises DwError, possibly after printing some rows.
+    """
     printer = printer_for(sink, arrow=options.arrow, plan=options.mode != "run")
     request = client.sql_pb.RunQueryRequest(
         text=text,
@@ -55,7 +58,7 @@ def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
                 stack.callback(call.cancel)
                 return call
 
-            summary = _print(client.stream(begin, request, seconds=CALL_SECONDS), printer, sink)
+            summary = _print_replies(client.stream(begin, request, seconds=CALL_SECONDS), printer, sink)
     except DwError as error:
         printer.break_off()
         raise error if sink.form in DOCUMENTS else for_people(error, text) from None
@@ -69,8 +72,8 @@ def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
     sink.note(f"{counted(summary.rows, 'row')}, {figures}" if options.mode == "run" else figures)
 
 
-def _print(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Output) -> sql_pb2.QuerySummary:
-    with closing(_Bar(sink)) as bar:
+def _print_replies(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Output) -> sql_pb2.QuerySummary:
+    with closing(_ProgressBar(sink)) as bar:
         for reply in replies:
             match reply.WhichOneof("part"):
                 case "head":
@@ -92,8 +95,8 @@ def _print(replies: Iterator[sql_pb2.RunQueryReply], printer: Printer, sink: Out
     )
 
 
-class _Bar:
-    """Appears with the first progress message, so a quick query neither flickers nor waits for rich to load."""
+class _ProgressBar:
+    """A progress bar that opens at the first progress message, so quick queries avoid flicker and importing rich."""
 
     def __init__(self, sink: Output) -> None:
         self._wanted = sink.form is not Form.QUIET and sys.stderr.isatty()
@@ -111,7 +114,7 @@ class _Bar:
         self._stack.close()
 
     def _open(self) -> Callable[[str, float | None], None]:
-        # People export with CSV and JSON too, so the bar is theirs whatever the form of the rows.
+        # The bar appears in every output format, because CSV and JSON exports are run interactively too.
         display = self._stack.enter_context(Output().progress(unit="share"))
         task = display.add_task("", total=None)
         return lambda text, share: display.update(task, description=text, completed=share, total=1 if share else None)
@@ -122,15 +125,17 @@ def for_people(error: DwError, text: str) -> DwError:
     lines = [visible(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:
-        lines += _pointed_at(text, position - 1, width_of(sys.stderr))
+        lines += _mark_position(text, position - 1, width_of(sys.stderr))
     return type(error)(error.code, "\n".join(lines), hint=visible(error.hint), **error.fields)
 
 
-def _pointed_at(text: str, at: int, width: int) -> tuple[str, str]:
-    """Returns the line of the text that holds a character, cut to the width, and a caret below the character."""
-    *earlier, before = text[:at].split("\n")
+def _mark_position(text: str, offset: int, width: int) -> tuple[str, str]:
+    """Returns the line that contains `offset`, truncated to `width`, and a line with a caret under that position."""
+    *earlier, before = text[:offset].split("\n")
     label = f"  line {len(earlier) + 1}: "
-    before, after = (visible(part.replace("\t", " ")) for part in (before, text[at:].partition("\n")[0].rstrip("\r")))
+    before, after = (
+        visible(part.replace("\t", " ")) for part in (before, text[offset:].partition("\n")[0].rstrip("\r"))
+    )
     room = max(8, width - len(label) - 1)
     if len(before) + len(after) > room and len(before) > room // 2:
         before = "..." + before[3 - room // 2 :]

@@ -1,4 +1,4 @@
-"""Prints a result as it arrives, in the form that the command line chose.
+"""Prints a query result as it arrives, in the requested output format.
 
 Invariants: only YAML holds a whole result in memory. Numbers keep all their digits. The output of a query that fails
 after its first rows is not well-formed.
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 NULL = "NULL"
 INCOMPLETE = "error: the result is not complete\n"
 TABLE_ROWS_MAX = 1_000
-"""A terminal gets a longer result as several tables."""
+"""On a terminal, a longer result is split into several tables."""
 _NUMBER = re.compile(r"U?(TINY|SMALL|BIG|HUGE)INT|U?INTEGER|BIGNUM|FLOAT|DOUBLE|DECIMAL\([\d, ]+\)")
 
 
 class Printer:
-    """The base of all forms. It asks the node for `encoding`."""
+    """The base class for output formats. `encoding` is the row encoding to request from the node."""
 
     encoding = "json"
     _broken_end = ""
@@ -46,13 +46,13 @@ class Printer:
         self._columns = columns
 
     def add(self, data: bytes) -> None:
-        """Takes the next piece of the rows."""
+        """Handles the next chunk of encoded rows."""
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
-        """Is called only for a result that is complete."""
+        """Finishes the output. It is called only if the result is complete."""
 
     def break_off(self) -> None:
-        """Spoils what was printed of a result that is not complete, for readers who do not see the exit code."""
+        """Leaves partial output malformed, so that consumers that ignore the exit code still notice the failure."""
         if self._begun and not sys.stdout.isatty():
             print_exact(self._broken_end, end="")
 
@@ -84,7 +84,7 @@ class _Plan(Printer):
 
 
 class _Lines(Printer):
-    """Joins the pieces to whole lines."""
+    """Reassembles chunks into complete lines."""
 
     def __init__(self, sink: Output) -> None:
         super().__init__(sink)
@@ -121,7 +121,7 @@ class _Csv(_Lines):
 
 
 class _Json(_Lines):
-    """One document on one line. Its rows are passed on unread."""
+    """Prints one JSON document on a single line, without parsing the rows."""
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
         opening = "" if self._begun else self._opening()
@@ -145,15 +145,15 @@ class _Yaml(_Lines):
         print_exact(forms.yaml_text({"columns": columns, "rows": self._rows, "summary": as_document(summary)}))
 
     def _add_lines(self, lines: str) -> None:
-        self._rows += (json.loads(line, parse_float=_exactly) for line in lines[:-1].split("\n"))
+        self._rows += (json.loads(line, parse_float=_parse_exact_number) for line in lines[:-1].split("\n"))
 
 
-def _exactly(digits: str) -> float | Decimal:
+def _parse_exact_number(digits: str) -> float | Decimal:
     return float(digits) if Decimal(repr(float(digits))) == Decimal(digits) else Decimal(digits)
 
 
 class _Table(_Lines):
-    """Aligned on a terminal, and separated by tabs in a pipe. With --quiet there is no header."""
+    """Prints aligned columns on a terminal and tab-separated values in a pipe. --quiet omits the header."""
 
     _broken_end = INCOMPLETE
 
@@ -167,7 +167,9 @@ class _Table(_Lines):
 
     def _add_lines(self, lines: str) -> None:
         for line in lines[:-1].split("\n"):
-            self._rows.append([_cell(value) for value in json.loads(line, parse_float=_Digits, parse_int=_Digits)])
+            self._rows.append(
+                [_format_cell(value) for value in json.loads(line, parse_float=_Digits, parse_int=_Digits)]
+            )
             if len(self._rows) == TABLE_ROWS_MAX:
                 self._flush()
 
@@ -183,25 +185,25 @@ class _Table(_Lines):
 
 
 class _Digits(str):
-    """A number as the node wrote it."""
+    """A number kept as the exact text that the node sent."""
 
     __slots__ = ()
 
 
-def _cell(value: object) -> str:
-    """A text that could be taken for NULL stands in quotes, as texts do inside lists and structs."""
-    return visible(value if isinstance(value, str) and value != NULL else _written(value))
+def _format_cell(value: object) -> str:
+    """Formats a table cell. The string "NULL" is quoted to distinguish it from null. Nested strings are quoted too."""
+    return visible(value if isinstance(value, str) and value != NULL else _format_value(value))
 
 
-def _written(value: object) -> str:
+def _format_value(value: object) -> str:
     match value:
         case None:
             return NULL
         case _Digits():
             return value
         case list():
-            return "[" + ", ".join(map(_written, value)) + "]"
+            return "[" + ", ".join(map(_format_value, value)) + "]"
         case dict():
-            return "{" + ", ".join(f"{name}: {_written(inner)}" for name, inner in value.items()) + "}"
+            return "{" + ", ".join(f"{name}: {_format_value(inner)}" for name, inner in value.items()) + "}"
         case _:
             return json.dumps(value, ensure_ascii=False)

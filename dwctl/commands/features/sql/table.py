@@ -1,4 +1,4 @@
-"""dwctl sql table: the views by which queries name files."""
+"""dwctl sql table: manages views, which give SQL names to sets of files."""
 
 from __future__ import annotations
 
@@ -40,39 +40,39 @@ def create(
 
     The view grants no access: callers read the files with their own permissions.
     """
-    options = _options(option or [])
+    options = _parse_options(option or [])
     with admin(context) as client:
         request = client.sql_views_pb.CreateViewRequest(
             name=name, pattern=pattern, format=form, options=options, comment=comment, replace=replace
         )
-        made = client.change(client.sql_views.CreateView, request)
-    if options and not made.options:
+        view = client.change(client.sql_views.CreateView, request)
+    if options and not view.options:
         hint = "finish the upgrade to 1.2, then rerun the command with --replace"
-        raise Conflict("meta.version_needed", f"the node created the view {made.name} without its options", hint=hint)
-    text = f'created view {made.name} of {made.pattern}\nnext: dwctl sql "select * from {made.name} limit 10"'
-    sink.value(as_document(made), text)
+        raise Conflict("meta.version_needed", f"the node created the view {view.name} without its options", hint=hint)
+    text = f'created view {view.name} of {view.pattern}\nnext: dwctl sql "select * from {view.name} limit 10"'
+    sink.value(as_document(view), text)
 
 
 @app.command("list", epilog="Example: dwctl sql table list")
 def list_(client: Client, sink: Output) -> None:
     """List the views. `dwctl sql "show tables"` lists the system tables too."""
-    found = client.ask(client.sql_views.ListViews, client.sql_views_pb.ListViewsRequest())
+    reply = client.ask(client.sql_views.ListViews, client.sql_views_pb.ListViewsRequest())
     columns = ("name", "pattern", Column(name="format", rank=1), Column(name="comment", rank=2))
-    rows = ((one.name, one.pattern, one.format, one.comment) for one in found.views)
+    rows = ((view.name, view.pattern, view.format, view.comment) for view in reply.views)
     out = sink
-    out.table(table("views", columns, rows), as_document(found))
-    if not found.views:
+    out.table(table("views", columns, rows), as_document(reply))
+    if not reply.views:
         out.note("no views are defined; see `dwctl sql table create --help`")
 
 
 @app.command(epilog="Example: dwctl sql table show sales")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a view, with the columns its files had when it was created."""
-    found = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
-    columns = table("columns", ("column", "type"), ((one.name, one.type) for one in found.columns))
+    view = client.ask(client.sql_views.GetView, client.sql_views_pb.GetViewRequest(name=name))
+    columns = table("columns", ("column", "type"), ((column.name, column.type) for column in view.columns))
     out = sink
-    out.page(_lines(found), [columns], as_document(found))
-    if not found.columns:
+    out.page(_describe_view(view), [columns], as_document(view))
+    if not view.columns:
         out.note(f'columns are not shown here; run: dwctl sql "describe {name}"')
 
 
@@ -84,20 +84,20 @@ def drop(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False)
     sink.value({"dropped": name}, f"dropped view {name}")
 
 
-def _options(typed: list[str]) -> dict[str, str]:
-    """Also takes `name => value`, which is how errors of queries write an option."""
+def _parse_options(arguments: list[str]) -> dict[str, str]:
+    """Parses `name=value` options. Also accepts `name => value`, the form used in query errors."""
     options: dict[str, str] = {}
-    for text in typed:
-        found = re.fullmatch(r"(\w+)(?: *=> *(?=.)|=)(.*)", text, re.DOTALL)
-        if found is None or found[1] in options:
+    for text in arguments:
+        match = re.fullmatch(r"(\w+)(?: *=> *(?=.)|=)(.*)", text, re.DOTALL)
+        if match is None or match[1] in options:
             hint = "pass each option once, as in --option 'delim=;' --option header=false"
             raise InvalidArgument("sql.invalid_read", f"invalid or duplicate --option {text[:64]!r}", hint=hint)
-        options[found[1]] = found[2]
+        options[match[1]] = match[2]
     return options
 
 
-def _lines(view: sql_views_pb2.SqlView) -> list[str]:
-    about = f"view {view.name}: {view.pattern} as {view.format}"
-    about += "".join(f", {name} => {value}" for name, value in sorted(view.options.items()))
-    made = f"created {when(view.created_unix_ms)} by {view.created_by}"
-    return [about, view.comment, made] if view.comment else [about, made]
+def _describe_view(view: sql_views_pb2.SqlView) -> list[str]:
+    summary = f"view {view.name}: {view.pattern} as {view.format}"
+    summary += "".join(f", {name} => {value}" for name, value in sorted(view.options.items()))
+    created = f"created {when(view.created_unix_ms)} by {view.created_by}"
+    return [summary, view.comment, created] if view.comment else [summary, created]

@@ -1,4 +1,4 @@
-"""dwctl sql: gathers its verbs."""
+"""Registers the subcommands of `dwctl sql`."""
 
 import typer
 

@@ -1,4 +1,4 @@
-"""dwctl upgrade plan and start. They take the same options, so that a plan is what is then started."""
+"""dwctl upgrade plan and start. Both take the same options, so the plan matches the upgrade that runs."""
 
 from __future__ import annotations
 
@@ -80,14 +80,14 @@ def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), c
     arguments = rollout.arguments(release)
     with upgrade_client(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
-        found = client.ask(client.upgrades.CheckUpgrade, request, seconds=plan_seconds(ROLL))
-        checks = page.checks_table(found.checks)
-        if remedies := list(page.remedies(found.checks)):
-            sink.table(checks, as_document(found))
+        preflight = client.ask(client.upgrades.CheckUpgrade, request, seconds=plan_seconds(ROLL))
+        checks = page.checks_table(preflight.checks)
+        if remedies := list(page.remedies(preflight.checks)):
+            sink.table(checks, as_document(preflight))
             message = "\n  ".join([f"the upgrade to {release} is blocked:", *remedies])
             raise SafetyRefused("upgrade.blocked", message, hint="fix these problems, then rerun the plan")
         planned = ask_plan(client, client.jobs_pb.StartJobRequest(kind=ROLL, arguments=arguments))
-    sink.page(plan_lines(planned), [checks], as_document(planned) | as_document(found))
+    sink.page(plan_lines(planned), [checks], as_document(planned) | as_document(preflight))
     sink.note(f"next: dwctl upgrade start {release} --plan {planned.hash[:HASH_CHARS_SHOWN]}, with the same options")
 
 

@@ -37,8 +37,8 @@ def status(
     """Show upgrade progress, each node's release and the next step."""
     ask = partial(upgrade_status, number=number)
 
-    def show(found: upgrades_pb2.UpgradeStatus) -> None:
-        sink.page(page.status_lines(found), [page.nodes_table(found)], as_document(found))
+    def show(reply: upgrades_pb2.UpgradeStatus) -> None:
+        sink.page(page.status_lines(reply), [page.nodes_table(reply)], as_document(reply))
 
     if not watch:
         with admin(context) as client:
@@ -47,14 +47,14 @@ def status(
     answers = live_view.follow(lambda: admin(context), ask)
     if sink.on_terminal:
         console = sink.console()
-        live_view.show(console, answers, lambda found, _lines: page.drawn(found, console.width))
+        live_view.show(console, answers, lambda reply, _lines: page.drawn(reply, console.width))
         return
     last = None
-    for found in answers:
-        if isinstance(found, DwError):
-            sink.note(f"status is stale, trying other nodes: {found.message}")
-        elif last != (last := (*page.status_lines(found), page.nodes_table(found))):
-            show(found)
+    for reply in answers:
+        if isinstance(reply, DwError):
+            sink.note(f"status is stale, trying other nodes: {reply.message}")
+        elif last != (last := (*page.status_lines(reply), page.nodes_table(reply))):
+            show(reply)
 
 
 @app.command(epilog="Example: dwctl upgrade pause")
@@ -119,5 +119,5 @@ def finalize(
 def history(sink: Output, context: ContextOption = None) -> None:
     """List this cluster's upgrades, newest first."""
     with upgrade_client(context) as client:
-        found = client.ask(client.upgrades.ListUpgrades, client.upgrades_pb.ListUpgradesRequest())
-    sink.table(page.history_table(found.upgrades), as_document(found))
+        reply = client.ask(client.upgrades.ListUpgrades, client.upgrades_pb.ListUpgradesRequest())
+    sink.table(page.history_table(reply.upgrades), as_document(reply))

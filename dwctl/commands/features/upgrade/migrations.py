@@ -1,4 +1,4 @@
-"""dwctl upgrade migrations: what finalising changes in the data, and whether that would work."""
+"""dwctl upgrade migrations: lists the data migrations that finalizing runs, and tests them on copies."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 LIST_SECONDS = 300.0
-"""The rows of every group are counted."""
+"""This timeout is long because listing counts the rows of every group."""
 REHEARSE_SECONDS = 6 * 3600.0
 
 
@@ -35,42 +35,46 @@ def migrations(
 
     The list comes from the node that responds.
     """
-    tried = None
+    rehearsal = None
     with upgrade_client(context) as client:
-        found = client.ask(
+        reply = client.ask(
             client.upgrades.ListMigrations, client.upgrades_pb.ListMigrationsRequest(), seconds=LIST_SECONDS
         )
         if dry_run:
             request = client.upgrades_pb.RehearseMigrationsRequest()
-            tried = client.ask(client.upgrades.RehearseMigrations, request, seconds=REHEARSE_SECONDS)
-    lines = [f"migrations known to release {found.release}; the active version is {found.active_version}"]
+            rehearsal = client.ask(client.upgrades.RehearseMigrations, request, seconds=REHEARSE_SECONDS)
+    lines = [f"migrations known to release {reply.release}; the active version is {reply.active_version}"]
     lines += (
-        f"migration {one.number} cannot be undone: {one.irreversible}" for one in found.migrations if one.irreversible
+        f"migration {migration.number} cannot be undone: {migration.irreversible}"
+        for migration in reply.migrations
+        if migration.irreversible
     )
-    if tried is None:
-        sink.page(lines, [_table(found.migrations)], as_document(found))
+    if rehearsal is None:
+        sink.page(lines, [_build_table(reply.migrations)], as_document(reply))
         return
     sink.page(
-        [*lines, _outcome(tried)], [_table(found.migrations)], as_document(found) | {"rehearsal": as_document(tried)}
+        [*lines, _summarize_dry_run(rehearsal)],
+        [_build_table(reply.migrations)],
+        as_document(reply) | {"rehearsal": as_document(rehearsal)},
     )
-    if tried.faults:
-        message = "\n  ".join(["finalizing would fail:", *tried.faults])
+    if rehearsal.faults:
+        message = "\n  ".join(["finalizing would fail:", *rehearsal.faults])
         raise DwError(
             "migration.rehearsal_failed", message, hint="nothing was changed; do not finalize, and report this problem"
         )
 
 
-def _outcome(tried: upgrades_pb2.MigrationRehearsal) -> str:
-    if not tried.groups:
+def _summarize_dry_run(rehearsal: upgrades_pb2.MigrationRehearsal) -> str:
+    if not rehearsal.groups:
         return "dry run: no pending migration processes rows, so there was nothing to test"
     return (
-        f"dry run: {counted(tried.rows, 'row', commas=True)} in {counted(tried.groups, 'group')} took "
-        f"{format_duration(tried.seconds)} on copies; finalizing will take about "
-        f"{format_duration(tried.estimated_seconds)}"
+        f"dry run: {counted(rehearsal.rows, 'row', commas=True)} in {counted(rehearsal.groups, 'group')} took "
+        f"{format_duration(rehearsal.seconds)} on copies; finalizing will take about "
+        f"{format_duration(rehearsal.estimated_seconds)}"
     )
 
 
-def _table(found: Iterable[upgrades_pb2.MigrationInfo]) -> Table:
+def _build_table(entries: Iterable[upgrades_pb2.MigrationInfo]) -> Table:
     columns = (
         "migration",
         "name",
@@ -87,19 +91,21 @@ def _table(found: Iterable[upgrades_pb2.MigrationInfo]) -> Table:
     )
     rows = (
         (
-            str(one.number),
-            one.name,
-            one.kind,
-            ", ".join(one.scopes),
-            str(one.version),
-            one.state,
-            f"{one.rows_done:,} of {one.rows_done + one.rows_left:,}" if one.rows_done or one.rows_left else "-",
-            "no" if one.irreversible else "yes",
-            when(one.started_unix_ms),
-            format_duration(one.seconds) if one.started_unix_ms else "-",
-            one.by or "-",
-            one.checksum,
+            str(entry.number),
+            entry.name,
+            entry.kind,
+            ", ".join(entry.scopes),
+            str(entry.version),
+            entry.state,
+            f"{entry.rows_done:,} of {entry.rows_done + entry.rows_left:,}"
+            if entry.rows_done or entry.rows_left
+            else "-",
+            "no" if entry.irreversible else "yes",
+            when(entry.started_unix_ms),
+            format_duration(entry.seconds) if entry.started_unix_ms else "-",
+            entry.by or "-",
+            entry.checksum,
         )
-        for one in found
+        for entry in entries
     )
     return table("migrations", columns, rows)

@@ -1,4 +1,4 @@
-"""dwctl upgrade regions: upgrades a federation region by region, while the others serve each one's clients."""
+"""dwctl upgrade regions: upgrades one region at a time, while the other regions serve its clients."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def status(sink: Output, context: ContextOption = None) -> None:
     """Show each region's stage and traffic weight, and what the upgrade is waiting for."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.ShowRegionUpgradeRequest()
-        found = client.ask(client.region_upgrades.ShowRegionUpgrade, request)
+        upgrade = client.ask(client.region_upgrades.ShowRegionUpgrade, request)
     columns = (
         "region",
         Column(name="stage", is_state=True),
@@ -72,8 +72,8 @@ def status(sink: Output, context: ContextOption = None) -> None:
         Column(name="approved", rank=2),
         Column(name="note", rank=1),
     )
-    tables = [table("regions", columns, map(_row, found.legs))] if found.legs or sink.as_json else []
-    sink.page([*_job_lines(found), _here(found.here)], tables, as_document(found))
+    tables = [table("regions", columns, map(_format_region_row, upgrade.legs))] if upgrade.legs or sink.as_json else []
+    sink.page([*_describe_job(upgrade), _describe_local_region(upgrade.here)], tables, as_document(upgrade))
 
 
 @app.command(epilog="Example: dwctl upgrade regions approve us 5")
@@ -86,8 +86,8 @@ def approve(
     """Approve the next traffic weight for an upgraded region."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.ApproveRegionWeightRequest(region=name, percent=percent)
-        found = client.change(client.region_upgrades.ApproveRegionWeight, request)
-    sink.value(as_document(found), f"approved {percent} % of client traffic for region {name}")
+        upgrade = client.change(client.region_upgrades.ApproveRegionWeight, request)
+    sink.value(as_document(upgrade), f"approved {percent} % of client traffic for region {name}")
 
 
 @app.command(epilog="Example: dwctl upgrade regions allow 1.3.0 --context us")
@@ -102,8 +102,8 @@ def allow(
     """Allow another region to upgrade this one and steer its traffic."""
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
-        found = client.change(client.region_upgrades.AllowRegionUpgrade, request)
-    sink.value(as_document(found), _here(found.here))
+        upgrade = client.change(client.region_upgrades.AllowRegionUpgrade, request)
+    sink.value(as_document(upgrade), _describe_local_region(upgrade.here))
 
 
 @app.command(epilog="Example: dwctl upgrade regions withdraw --context us")
@@ -114,28 +114,28 @@ def withdraw(sink: Output, context: ContextOption = None) -> None:
     """
     with upgrade_client(context) as client:
         request = client.region_upgrades_pb.WithdrawFromRegionUpgradeRequest()
-        found = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
-    sink.value(as_document(found), _here(found.here))
+        upgrade = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
+    sink.value(as_document(upgrade), _describe_local_region(upgrade.here))
 
 
-def _job_lines(found: region_upgrades_pb2.RegionUpgrade) -> list[str]:
-    if not found.target:
+def _describe_job(upgrade: region_upgrades_pb2.RegionUpgrade) -> list[str]:
+    if not upgrade.target:
         return ["no multi-region upgrade was started from this region"]
-    if not found.HasField("job"):
-        return [f"the multi-region upgrade to {found.target} has ended"]
-    job = found.job
-    lines = [f"multi-region upgrade to {found.target}: {job.job}, {job.state}"]
+    if not upgrade.HasField("job"):
+        return [f"the multi-region upgrade to {upgrade.target} has ended"]
+    job = upgrade.job
+    lines = [f"multi-region upgrade to {upgrade.target}: {job.job}, {job.state}"]
     return [*lines, *filter(None, [job.error or (job.blocker and f"waiting for: {job.blocker}")])]
 
 
-def _here(here: region_upgrades_pb2.RegionConsent) -> str:
-    steered = f", steered by {here.steered_by}" if here.steered_by else ""
-    allows = f"other regions may upgrade it to {here.allows}" if here.allows else "no other region may upgrade it"
-    waiving = f", and waive {', '.join(here.waivable)}" if here.waivable else ""
-    return f"this region has a traffic weight of {here.percent} %{steered}; {allows}{waiving}"
+def _describe_local_region(consent: region_upgrades_pb2.RegionConsent) -> str:
+    steered = f", steered by {consent.steered_by}" if consent.steered_by else ""
+    allows = f"other regions may upgrade it to {consent.allows}" if consent.allows else "no other region may upgrade it"
+    waiving = f", and waive {', '.join(consent.waivable)}" if consent.waivable else ""
+    return f"this region has a traffic weight of {consent.percent} %{steered}; {allows}{waiving}"
 
 
-def _row(leg: region_upgrades_pb2.RegionLeg) -> tuple[str, ...]:
-    approved = ", ".join(f"{one.percent} % by {one.by}" for one in leg.approvals)
+def _format_region_row(leg: region_upgrades_pb2.RegionLeg) -> tuple[str, ...]:
+    approved = ", ".join(f"{approval.percent} % by {approval.by}" for approval in leg.approvals)
     notes = (f"{leg.awaits} % needs approval" if leg.awaits else "", leg.reason, "in place" if leg.in_place else "")
     return leg.region, leg.stage, f"{leg.percent} %", approved, "; ".join(filter(None, notes))

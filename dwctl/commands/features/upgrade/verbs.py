@@ -1,4 +1,4 @@
-"""dwctl upgrade: brings every node to another release while clients go on, and back again."""
+"""dwctl upgrade: upgrades or rolls back all nodes while they keep serving clients."""
 
 import typer
 

@@ -1,4 +1,4 @@
-"""dwctl security advisories: the nodes' own scans, and the offline database that they use."""
+"""dwctl security advisories: shows the nodes' self-scans and builds the offline advisory database."""
 
 from __future__ import annotations
 
@@ -25,42 +25,42 @@ app = typer.Typer(no_args_is_help=True, help="View node vulnerability scans, and
 def status(sink: Output, context: ContextOption = None) -> None:
     """Show each node's latest self-scan. Exit codes are the same as for `dwctl security scan`."""
     with admin(context) as client:
-        found = client.ask(client.advisories.ListScans, client.advisories_pb.ListScansRequest())
+        reply = client.ask(client.advisories.ListScans, client.advisories_pb.ListScansRequest())
     columns = ("node", Column(name="verdict", is_state=True), "scanned", Column(name="sources", rank=1))
     scans = (
         (
-            one.node,
-            one.verdict,
-            when(one.scanned_unix_ms) if one.scanned_unix_ms else "-",
-            "; ".join(one.sources) or "-",
+            scan.node,
+            scan.verdict,
+            when(scan.scanned_unix_ms) if scan.scanned_unix_ms else "-",
+            "; ".join(scan.sources) or "-",
         )
-        for one in found.scans
+        for scan in reply.scans
     )
-    sink.table(table("nodes", columns, scans), as_document(found))
-    if found.findings and not sink.as_json:
+    sink.table(table("nodes", columns, scans), as_document(reply))
+    if reply.findings and not sink.as_json:
         rows = (
             Row(
-                one.id,
-                one.severity,
-                one.score if one.HasField("score") else None,
-                f"{one.component.name} {one.component.version}",
-                one.fixed_in,
-                "ignored" if one.ignored else "fails" if one.fails else "tolerated",
-                one.component.places,
-                one.summary,
+                finding.id,
+                finding.severity,
+                finding.score if finding.HasField("score") else None,
+                f"{finding.component.name} {finding.component.version}",
+                finding.fixed_in,
+                "ignored" if finding.ignored else "fails" if finding.fails else "tolerated",
+                finding.component.places,
+                finding.summary,
             )
-            for one in found.findings
+            for finding in reply.findings
         )
         sink.page([], [findings_table(rows)], {})
     remarks = defaultdict(list)
-    for one in found.scans:
-        for remark in (*one.doubts, *one.notes):
-            remarks[remark].append(one.node)
+    for scan in reply.scans:
+        for remark in (*scan.doubts, *scan.notes):
+            remarks[remark].append(scan.node)
     for remark, nodes in remarks.items():
         sink.note(f"{first_few(nodes)}: {remark}")
-    if not all(one.configured for one in found.scans):
+    if not all(scan.configured for scan in reply.scans):
         sink.note("next: run `dwctl security scan --nodes` to scan the nodes' software from this machine")
-    exit_by([one.verdict for one in found.scans])
+    exit_by([scan.verdict for scan in reply.scans])
 
 
 @app.command(epilog="Example: dwctl security advisories keygen advisories.key")

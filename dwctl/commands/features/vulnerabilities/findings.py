@@ -1,4 +1,4 @@
-"""Shows findings of vulnerabilities, and ends a verb by their verdict."""
+"""Formats vulnerability findings and sets the exit code from the scan verdicts."""
 
 from __future__ import annotations
 
@@ -36,22 +36,22 @@ def findings_table(rows: Iterable[Row]) -> Table:
     )
     cells = (
         (
-            one.advisory,
-            one.severity,
-            "-" if one.score is None else f"{one.score:.1f}",
-            one.component,
-            one.fixed_in or "-",
-            one.state,
-            first_few(one.places, 3),
-            one.summary,
+            row.advisory,
+            row.severity,
+            "-" if row.score is None else f"{row.score:.1f}",
+            row.component,
+            row.fixed_in or "-",
+            row.state,
+            first_few(row.places, 3),
+            row.summary,
         )
-        for one in rows
+        for row in rows
     )
     return table("findings", columns, cells)
 
 
 def exit_by(verdicts: Collection[str]) -> None:
-    """A verdict that this release does not know is unknown too."""
+    """Exits with FAILED if any verdict is vulnerable, or with UNAVAILABLE if any is unknown or unrecognized."""
     if "vulnerable" in verdicts:
         raise typer.Exit(Exit.FAILED)
     if not {"clean", "tolerated"}.issuperset(verdicts):

@@ -1,4 +1,4 @@
-"""dwctl security scan: known vulnerabilities in this installation, in lock files, or in what the nodes run."""
+"""dwctl security scan: finds known vulnerabilities in this installation, in lock files, or on the nodes."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def scan(
     locks = lock or []
     if not (nodes or installed or locks):
         raise InvalidArgument("advisories.nothing", "nothing to scan", hint="pass --lock FILE or --nodes")
-    order = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
+    options = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
     target = scanner.pinned(locks)
     if nodes:
         with admin(context) as client:
@@ -77,8 +77,8 @@ def scan(
     with sink.steps() as step:
         if not offline:
             step("querying OSV, the package index and NVD, which may take minutes")
-        found = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), order)
-    scanner.show(found, order, sink)
-    if not offline and len(found.doubts) > len(target.gaps):
+        report = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), options)
+    scanner.show(report, options, sink)
+    if not offline and len(report.doubts) > len(target.gaps):
         sink.note(f"next: {NO_SOURCE}")
-    exit_by([found.verdict])
+    exit_by([report.verdict])
