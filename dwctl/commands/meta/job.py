@@ -1,4 +1,4 @@
-"""dwctl job: long work, seen and steered. dwctl why: what a thing waits for."""
+"""dwctl job: starts, inspects and controls long-running jobs."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def list_(
 ) -> None:
     """List active jobs."""
     request = client.jobs_pb.ListJobsRequest(over=everything, kind=kind, limit=limit)
-    found = client.ask(client.jobs.ListJobs, request)
+    reply = client.ask(client.jobs.ListJobs, request)
     columns = (
         "job",
         "kind",
@@ -56,12 +56,12 @@ def list_(
             format_duration(ago(job, job.created_unix_ms)),
             job.blocker or job.error or "-",
         )
-        for job in found.jobs
+        for job in reply.jobs
     ]
-    sink.table(table("jobs", columns, rows), as_document(found))
-    if not found.jobs and not everything:
+    sink.table(table("jobs", columns, rows), as_document(reply))
+    if not reply.jobs and not everything:
         sink.note("no matching active jobs; run `dwctl job list --all` to include finished jobs")
-    if found.more:
+    if reply.more:
         sink.note("more jobs exist; raise --limit")
 
 
@@ -88,17 +88,17 @@ def start(
 @app.command(epilog="Example: dwctl job show j142")
 def show(client: Client, sink: Output, job: JobArgument) -> None:
     """Show a job's plan, progress, blockers and result."""
-    found = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
-    sink.value(as_document(found), "\n".join(lines(found)))
+    info = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
+    sink.value(as_document(info), "\n".join(lines(info)))
 
 
 def lines(job: jobs_pb2.JobInfo) -> list[str]:
-    """The whole job for people."""
+    """Formats a job's details for display."""
     lines = [f"{job.job}  {job.kind}  {arguments_of(job)}".rstrip()]
     lines += [f"  {line}" for line in job.lines]
     lines += [f"  warning: {line}" for line in job.warnings]
     lines.append(f"state     {job.state}")
-    lines.append("steps     " + ", ".join(mark(job, at) for at in range(len(job.steps))))
+    lines.append("steps     " + ", ".join(mark(job, index) for index in range(len(job.steps))))
     facts = (
         ("progress", counts_of(job)),
         ("waits for", job.blocker),
@@ -114,7 +114,7 @@ def lines(job: jobs_pb2.JobInfo) -> list[str]:
 
 
 def mark(job: jobs_pb2.JobInfo, at: int) -> str:
-    """A step and whether it is done."""
+    """Returns a step's title, marked as done or current where that applies."""
     if job.state == "done" or at < job.step:
         return f"{step_title(job.steps[at])} (done)"
     return step_title(job.steps[at]) + (" (current)" if at == job.step and not job.over else "")
@@ -132,26 +132,26 @@ def watch(sink: Output, job: JobArgument, context: ContextOption = None) -> None
 def cancel(client: Client, sink: Output, job: JobArgument, yes: YesFlag = False) -> None:
     """Cancel a job. Completed work is kept, except for changes that cannot be left half done."""
     confirm(f"Cancel job {job}?", yes=yes)
-    _set(client, sink, job, "CANCEL", "is being cancelled")
+    _apply_action(client, sink, job, "CANCEL", "is being cancelled")
 
 
 @app.command(epilog="Example: dwctl job pause j142")
 def pause(client: Client, sink: Output, job: JobArgument) -> None:
     """Pause a job."""
-    _set(client, sink, job, "PAUSE", "is paused")
+    _apply_action(client, sink, job, "PAUSE", "is paused")
 
 
 @app.command(epilog="Example: dwctl job resume j142")
 def resume(client: Client, sink: Output, job: JobArgument) -> None:
     """Resume a paused job."""
-    _set(client, sink, job, "RESUME", "is resumed")
+    _apply_action(client, sink, job, "RESUME", "is resumed")
 
 
-def _set(client: Client, sink: Output, job: str, action: str, done: str) -> None:
+def _apply_action(client: Client, sink: Output, job: str, action: str, outcome: str) -> None:
     pb = client.jobs_pb
     request = pb.SetJobRequest(job=job, action=pb.JobAction.Value(f"JOB_ACTION_{action}"))
-    found = client.change(client.jobs.SetJob, request)
-    sink.value(as_document(found), f"{job} {done}")
+    info = client.change(client.jobs.SetJob, request)
+    sink.value(as_document(info), f"{job} {outcome}")
 
 
 def arguments_of(job: jobs_pb2.JobInfo) -> str:
@@ -159,5 +159,5 @@ def arguments_of(job: jobs_pb2.JobInfo) -> str:
 
 
 def ago(job: jobs_pb2.JobInfo, unix_ms: int) -> float:
-    """Seconds, by the clock of whoever answered."""
+    """Returns the seconds since `unix_ms`, by the responding node's clock."""
     return max(0.0, (job.now_unix_ms - unix_ms) / 1000)

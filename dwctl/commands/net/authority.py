@@ -1,4 +1,4 @@
-"""dwctl cluster authority: who signs the certificates of nodes and operators: show, rotate, drop."""
+"""dwctl cluster authority: shows, rotates and drops the CAs that sign node and operator certificates."""
 
 from __future__ import annotations
 
@@ -38,17 +38,17 @@ NameArgument = Annotated[str, typer.Argument(help="CA name from `dwctl cluster a
 @app.command(epilog="Example: dwctl cluster authority show")
 def show(client: Client, sink: Output) -> None:
     """Show the trusted CAs, and which one issued each node's certificate."""
-    found = cluster_status(client)
-    now = found.now_unix_ms
+    status = cluster_status(client)
+    now = status.now_unix_ms
     document = {
         "authorities": [
             {
-                "name": one.name,
-                "state": one.state,
-                "begins_unix_ms": one.begins_unix_ms,
-                "ends_unix_ms": one.ends_unix_ms,
+                "name": authority.name,
+                "state": authority.state,
+                "begins_unix_ms": authority.begins_unix_ms,
+                "ends_unix_ms": authority.ends_unix_ms,
             }
-            for one in found.authorities
+            for authority in status.authorities
         ],
         "nodes": [
             {
@@ -58,38 +58,43 @@ def show(client: Client, sink: Output) -> None:
                 "trusted": list(node.certificate.trusted),
                 "failing": node.certificate.failing,
             }
-            for node in found.nodes
+            for node in status.nodes
         ],
     }
     columns = ("authority", Column(name="state", is_state=True), Column(name="valid from", rank=2), "left")
     rows = [
-        (one.name, one.state, when(one.begins_unix_ms), time_left((one.ends_unix_ms - now) / 1000))
-        for one in found.authorities
+        (
+            authority.name,
+            authority.state,
+            when(authority.begins_unix_ms),
+            time_left((authority.ends_unix_ms - now) / 1000),
+        )
+        for authority in status.authorities
     ]
     sink.table(table("authorities", columns, rows), document)
     if sink.as_json:
         return
     print_line("")
-    sink.table(_certificates(found), document)
-    for one in found.authorities:
-        if one.state == "old":
+    sink.table(_build_certificate_table(status), document)
+    for authority in status.authorities:
+        if authority.state == "old":
             sink.note(
-                f"once no certificate issued by {one.name} is in use, run: dwctl cluster authority drop {one.name}"
+                f"once no certificate issued by {authority.name} is in use, run: dwctl cluster authority drop {authority.name}"
             )
 
 
-def _certificates(found: admin_pb2.ClusterStatusReply) -> Table:
+def _build_certificate_table(status: admin_pb2.ClusterStatusReply) -> Table:
     columns = ("node", "certificate of", "left", Column(name="trusts", rank=1), Column(name="why not renewed", rank=2))
-    nodes = sorted(found.nodes, key=lambda node: natural(node.name))
-    rows = [_node(node.name, node.certificate, found.now_unix_ms) for node in nodes]
+    nodes = sorted(status.nodes, key=lambda node: natural(node.name))
+    rows = [_format_node_row(node.name, node.certificate, status.now_unix_ms) for node in nodes]
     return table("certificates", columns, rows)
 
 
-def _node(name: str, found: admin_pb2.Certificate, now: int) -> tuple[str, ...]:
-    if not found.ends_unix_ms:
+def _format_node_row(name: str, certificate: admin_pb2.Certificate, now: int) -> tuple[str, ...]:
+    if not certificate.ends_unix_ms:
         return (name, "unknown", "unknown", "unknown", "no response")
-    left = time_left((found.ends_unix_ms - now) / 1000)
-    return (name, found.issuer, left, ", ".join(found.trusted), found.failing or "-")
+    left = time_left((certificate.ends_unix_ms - now) / 1000)
+    return (name, certificate.issuer, left, ", ".join(certificate.trusted), certificate.failing or "-")
 
 
 @app.command(epilog="Example: dwctl cluster authority rotate --yes")

@@ -1,4 +1,4 @@
-"""dwctl keyring: the keys of data at rest: status, rotate, named keys, defaults of buckets."""
+"""dwctl keyring: manages the keys that encrypt data at rest, and the defaults for new buckets."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ NameArgument = Annotated[str, typer.Argument(help="Key name. Clients send it as 
 @app.command(epilog="Example: dwctl keyring status")
 def status(client: Client, sink: Output) -> None:
     """Show the cluster key versions in use, and the defaults for new buckets."""
-    found = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest())
+    keyring = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest())
     columns = ("keys", Column(name="wrapped by", is_number=True), Column(name="count", is_number=True))
-    rows = [(one.kind, f"version {one.version}", f"{one.count:,}") for one in found.sealed]
-    sink.table(table("keys", columns, rows), as_document(found))
+    rows = [(wrapped.kind, f"version {wrapped.version}", f"{wrapped.count:,}") for wrapped in keyring.sealed]
+    sink.table(table("keys", columns, rows), as_document(keyring))
     if not sink.as_json:
-        versions = ", ".join(str(version) for version in found.versions)
+        versions = ", ".join(str(version) for version in keyring.versions)
         sink.note(
-            f"the cluster encrypts with key version {found.version}; versions in the keyring: {versions}\nnew "
-            f"buckets: encryption {found.defaults.encryption}, compression "
-            f"{compression_name(found.defaults.compression)}"
+            f"the cluster encrypts with key version {keyring.version}; versions in the keyring: {versions}\nnew "
+            f"buckets: encryption {keyring.defaults.encryption}, compression "
+            f"{compression_name(keyring.defaults.compression)}"
         )
 
 
@@ -47,23 +47,23 @@ def rotate(client: Client, sink: Output, flags: WaitFirstJobFlags) -> None:
 @app.command("list", epilog="Example: dwctl keyring list")
 def list_(client: Client, sink: Output) -> None:
     """List the named keys."""
-    found = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
+    keys = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
     columns = ("name", Column(name="state", is_state=True), Column(name="created", rank=2), "held by")
     rows = [
-        (one.name, "enabled" if one.enabled else "disabled", when(one.created_unix_ms), one.vault or "the cluster")
-        for one in found
+        (key.name, "enabled" if key.enabled else "disabled", when(key.created_unix_ms), key.vault or "the cluster")
+        for key in keys
     ]
-    sink.table(table("named keys", columns, rows), {"named_keys": [as_document(one) for one in found]})
+    sink.table(table("named keys", columns, rows), {"named_keys": [as_document(key) for key in keys]})
 
 
 @app.command(epilog="Example: dwctl keyring create payroll")
 def create(client: Client, sink: Output, name: NameArgument) -> None:
     """Create a named key for objects and buckets that use aws:kms."""
-    made = client.change(client.keys.CreateNamedKey, client.keys_pb.CreateNamedKeyRequest(name=name))
+    key = client.change(client.keys.CreateNamedKey, client.keys_pb.CreateNamedKeyRequest(name=name))
     sink.value(
-        as_document(made), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
+        as_document(key), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
     )
-    _warn_of_regions(sink, made.region_warning)
+    _warn_of_regions(sink, key.region_warning)
 
 
 @app.command(epilog="Example: dwctl keyring vault payroll https://vault:8200 --key transit/dwd --secret-file token")
@@ -90,25 +90,27 @@ def vault(
     request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
     with blaming(secret_file):
         request.secret = read_secret(secret_file)
-    known = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
-    done = next(("updated" if one.vault else "moved" for one in known if one.name == name), "created")
-    made = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
-    warning = f"\nwarning: {made.token_warning}" if made.token_warning else ""
-    sink.value(as_document(made), f"key {name} {done}; its objects need {made.vault}{warning}")
-    _warn_of_regions(sink, made.region_warning)
+    existing_keys = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
+    action = next(
+        ("updated" if existing.vault else "moved" for existing in existing_keys if existing.name == name), "created"
+    )
+    saved = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
+    warning = f"\nwarning: {saved.token_warning}" if saved.token_warning else ""
+    sink.value(as_document(saved), f"key {name} {action}; its objects need {saved.vault}{warning}")
+    _warn_of_regions(sink, saved.region_warning)
 
 
 @app.command(epilog="Example: dwctl keyring enable payroll")
 def enable(client: Client, sink: Output, name: NameArgument) -> None:
     """Enable a disabled named key."""
-    _set(client, sink, name, enabled=True)
+    _set_enabled(client, sink, name, enabled=True)
 
 
 @app.command(epilog="Example: dwctl keyring disable payroll --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Disable a named key in every region. Its objects cannot be read until it is enabled again."""
     confirm(f"Disable key {name}? Objects encrypted with it cannot be read until it is enabled again.", yes=yes)
-    _set(client, sink, name, enabled=False)
+    _set_enabled(client, sink, name, enabled=False)
 
 
 @app.command(epilog="Example: dwctl keyring defaults --encryption on")
@@ -124,19 +126,19 @@ def defaults(
     request = client.keys_pb.SetDefaultsRequest(
         encryption=encryption, compression=parse_compression(compression) if compression else None
     )
-    found = client.change(client.keys.SetDefaults, request)
+    reply = client.change(client.keys.SetDefaults, request)
     sink.value(
-        as_document(found),
-        f"new buckets: encryption {found.encryption}, compression {compression_name(found.compression)}",
+        as_document(reply),
+        f"new buckets: encryption {reply.encryption}, compression {compression_name(reply.compression)}",
     )
 
 
-def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
-    made = client.change(client.keys.SetNamedKey, client.keys_pb.SetNamedKeyRequest(name=name, enabled=enabled))
-    sink.value(as_document(made), f"key {name} is {'enabled' if enabled else 'disabled'}")
-    if made.warning:
-        sink.note(made.warning)
-    _warn_of_regions(sink, made.region_warning)
+def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
+    key = client.change(client.keys.SetNamedKey, client.keys_pb.SetNamedKeyRequest(name=name, enabled=enabled))
+    sink.value(as_document(key), f"key {name} is {'enabled' if enabled else 'disabled'}")
+    if key.warning:
+        sink.note(key.warning)
+    _warn_of_regions(sink, key.region_warning)
 
 
 def _warn_of_regions(sink: Output, warnings: str) -> None:

@@ -1,4 +1,4 @@
-"""dwctl config: what the running nodes work with."""
+"""dwctl config: shows the configuration of a running node."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ def show(
     It combines the configuration file, the environment and the defaults. Secrets are not shown. The file is read at
     startup and may have changed since. Validate it with `dwd check-config`.
     """
-    found = client.ask(client.stub.ListSettings, client.pb.ListSettingsRequest(node=node))
+    reply = client.ask(client.stub.ListSettings, client.pb.ListSettingsRequest(node=node))
     rows = [
-        (f"{one.section}.{one.key}", one.value or "-", "default" if one.is_default else "set")
-        for one in found.settings
-        if not (changed and one.is_default)
+        (f"{setting.section}.{setting.key}", setting.value or "-", "default" if setting.is_default else "set")
+        for setting in reply.settings
+        if not (changed and setting.is_default)
     ]
-    sink.table(table("settings", ("setting", "value", Column(name="from", rank=1)), rows), as_document(found))
-    sink.note(f"showing the configuration of node {found.node}")
+    sink.table(table("settings", ("setting", "value", Column(name="from", rank=1)), rows), as_document(reply))
+    sink.note(f"showing the configuration of node {reply.node}")

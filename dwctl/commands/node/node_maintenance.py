@@ -1,4 +1,4 @@
-"""dwctl node maintenance: tells the cluster that nodes will be away for a while."""
+"""dwctl node maintenance: announces planned node downtime to the cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ app = typer.Typer(
 NodesArgument = Annotated[list[str] | None, typer.Argument(metavar="NODE...", help="Node names or IDs.")]
 ZoneOption = Annotated[str, typer.Option(help="All nodes in this zone.")]
 SECONDS_MAX = 2**32 - 1
-"""What the request can carry. The cluster allows less, and says so."""
+"""The largest value that fits the request. The cluster enforces a lower limit with its own error."""
 
 
 @app.command(epilog="Example: dwctl node maintenance on n2 --for 30m; dwctl node maintenance on --zone z1 --for 2h")
@@ -40,15 +40,15 @@ def on(
             "node.maintenance_time", "--for must be greater than zero", hint="pass a duration such as --for 30m"
         )
     request = client.topology_pb.SetMaintenanceRequest(nodes=node, zone=zone, seconds=seconds, reason=reason)
-    found = client.change(client.topology.SetMaintenance, request)
-    sink.value(as_document(found), f"in maintenance until {when(found.until_unix_ms)}: {', '.join(found.nodes)}")
-    following = f"zone {zone}" if zone else f"node {found.nodes[0]}"
-    sink.note(f"next, before shutting down: dwctl failover {following}")
+    reply = client.change(client.topology.SetMaintenance, request)
+    sink.value(as_document(reply), f"in maintenance until {when(reply.until_unix_ms)}: {', '.join(reply.nodes)}")
+    target = f"zone {zone}" if zone else f"node {reply.nodes[0]}"
+    sink.note(f"next, before shutting down: dwctl failover {target}")
 
 
 @app.command(epilog="Example: dwctl node maintenance off n2")
 def off(client: Client, sink: Output, node: NodesArgument = None, zone: ZoneOption = "") -> None:
     """End maintenance mode now. Data on nodes that are still down is rebuilt elsewhere."""
     request = client.topology_pb.SetMaintenanceRequest(nodes=node, zone=zone)
-    found = client.change(client.topology.SetMaintenance, request)
-    sink.value(as_document(found), f"not in maintenance: {', '.join(found.nodes)}")
+    reply = client.change(client.topology.SetMaintenance, request)
+    sink.value(as_document(reply), f"not in maintenance: {', '.join(reply.nodes)}")

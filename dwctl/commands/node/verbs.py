@@ -1,4 +1,4 @@
-"""dwctl node: the cluster's nodes, tokens that let new ones in, and jobs by which they leave."""
+"""dwctl node: lists nodes, issues join tokens, and drains, replaces or removes nodes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Node name or 
 @app.command("list", epilog="Example: dwctl node list")
 def list_(client: Client, sink: Output) -> None:
     """List nodes with their location and health."""
-    found = cluster_status(client).nodes
+    nodes = cluster_status(client).nodes
     columns = (
         "name",
         Column(name="id", is_id=True),
@@ -39,14 +39,14 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="s3", rank=1),
         Column(name="memory", rank=4, is_number=True),
         Column(name="uptime", rank=2, is_number=True),
-        Column(name="version", rank=0 if len({n.version for n in found if n.version}) > 1 else 3),
+        Column(name="version", rank=0 if len({n.version for n in nodes if n.version}) > 1 else 3),
     )
     rows = (
         (
             n.name,
             n.id,
             f"{n.state}, full" if n.full else n.state,
-            _membership(n) or "-",
+            _describe_membership(n) or "-",
             n.zone or "-",
             n.grpc,
             n.s3,
@@ -54,27 +54,27 @@ def list_(client: Client, sink: Output) -> None:
             format_duration(n.uptime_seconds) if n.uptime_seconds else "-",
             n.version or "-",
         )
-        for n in sorted(found, key=lambda n: natural(n.name))
+        for n in sorted(nodes, key=lambda n: natural(n.name))
     )
-    sink.table(table("nodes", columns, rows), {"nodes": [as_document(n) for n in found]})
+    sink.table(table("nodes", columns, rows), {"nodes": [as_document(n) for n in nodes]})
 
 
 @app.command(epilog="Example: dwctl node show n2")
 def show(client: Client, sink: Output, node: NodeArgument) -> None:
     """Show a node's health, devices and Raft groups."""
-    found = cluster_status(client)
-    names = {one.id: one.name for one in found.nodes}
+    status = cluster_status(client)
+    names = {info.id: info.name for info in status.nodes}
     wanted = {name: node_id for node_id, name in names.items()}.get(node)
     wanted = wanted or chosen_id(node, names, what="node", see="dwctl node list")
-    (shown,) = (one for one in found.nodes if one.id == wanted)
-    devices = [one for one in found.devices if one.node == wanted]
-    groups = [one for one in found.groups if any(member.node == wanted for member in one.members)]
+    (shown,) = (info for info in status.nodes if info.id == wanted)
+    devices = [device for device in status.devices if device.node == wanted]
+    groups = [group for group in status.groups if any(member.node == wanted for member in group.members)]
     document = as_document(shown) | {
-        "devices": [as_document(one) for one in devices],
-        "groups": [one.group for one in groups],
-        "leads": [one.group for one in groups if one.leader == wanted],
+        "devices": [as_document(device) for device in devices],
+        "groups": [group.group for group in groups],
+        "leads": [group.group for group in groups if group.leader == wanted],
     }
-    sink.value(document, "\n".join(_lines(shown, devices, groups)))
+    sink.value(document, "\n".join(_describe_node(shown, devices, groups)))
 
 
 @app.command(epilog="Example: dwctl node links")
@@ -83,42 +83,41 @@ def links(client: Client, sink: Output) -> None:
 
     Each link is direct, indirect through a third node, limited to small packets, or unreachable.
     """
-    found = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
+    reply = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
 
-    def those(node: diagnosis_pb2.NodeLinks, state: str) -> str:
-        names = (f"{one.to} via {one.via}" if one.via else one.to for one in node.links if one.state == state)
+    def format_peers(node: diagnosis_pb2.NodeLinks, state: str) -> str:
+        names = (f"{link.to} via {link.via}" if link.via else link.to for link in node.links if link.state == state)
         return ", ".join(names) or "-"
 
     states = ("direct", "indirect", "small-packets", "unreachable")
-    rows = ((node.node, *(those(node, state) for state in states), node.error or "-") for node in found.nodes)
-    sink.table(table("nodes", ("from", *states, "error"), rows), as_document(found))
+    rows = ((node.node, *(format_peers(node, state) for state in states), node.error or "-") for node in reply.nodes)
+    sink.table(table("nodes", ("from", *states, "error"), rows), as_document(reply))
 
 
-def _membership(node: admin_pb2.NodeInfo) -> str:
-    """Returns what operators have said of the node. "active" gives way to anything else."""
+def _describe_membership(node: admin_pb2.NodeInfo) -> str:
+    """Describes the node's administrative state. "active" appears only if nothing else applies."""
     lines = [node.standing] if node.standing != "active" else []
     lines += ["failed over"] if node.failed_over else []
     lines += ["maintenance"] if node.maintenance_until_unix_ms else []
     return ", ".join(filter(None, lines)) or node.standing
 
 
-def _maintenance(node: admin_pb2.NodeInfo) -> str:
+def _describe_maintenance(node: admin_pb2.NodeInfo) -> str:
     if not node.maintenance_until_unix_ms:
         return ""
     reason = f": {node.maintenance_reason}" if node.maintenance_reason else ""
     return f"in maintenance until {when(node.maintenance_until_unix_ms)}{reason}"
 
 
-def _lines(
+def _describe_node(
     node: admin_pb2.NodeInfo, devices: list[admin_pb2.DeviceInfo], groups: list[admin_pb2.GroupInfo]
 ) -> Iterator[str]:
-    """The node for people."""
-    yield f"{node.name}  {node.id}  {node.state}{', ' + _membership(node) if node.standing else ''}"
+    yield f"{node.name}  {node.id}  {node.state}{', ' + _describe_membership(node) if node.standing else ''}"
     place = [f"{what} {value}" for what, value in (("zone", node.zone), ("rack", node.rack)) if value]
-    led = [str(one.group) for one in groups if one.leader == node.id]
+    led = [str(group.group) for group in groups if group.leader == node.id]
     facts = (
         ("location", ", ".join(place)),
-        ("away", _maintenance(node)),
+        ("away", _describe_maintenance(node)),
         ("grpc", node.grpc),
         ("s3", node.s3),
         ("admin", node.admin),

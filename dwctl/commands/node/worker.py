@@ -1,4 +1,4 @@
-"""dwctl worker: background work, seen and tuned."""
+"""dwctl worker: lists, pauses and throttles background workers."""
 
 from __future__ import annotations
 
@@ -24,16 +24,16 @@ def list_(
 ) -> None:
     """List the background workers on every node."""
     with admin(context) as client:
-        known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes
-        found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).workers)
-    names = {n.id: n.name for n in known}
+        nodes = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes
+        workers = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).workers)
+    names = {n.id: n.name for n in nodes}
     if node is not None:
         by_name = {name: node_id for node_id, name in names.items()}
         try:
             chosen = by_name.get(node) or chosen_id(node, names, what="node", see="dwctl node list")
         except NotFound as error:
             raise NotFound("dwctl.no_such_node", error.message, hint=error.hint) from None
-        found = [w for w in found if w.node == chosen]
+        workers = [w for w in workers if w.node == chosen]
     columns = (
         "node",
         "worker",
@@ -43,18 +43,21 @@ def list_(
         "last error",
     )
     rows = sorted(
-        ((names.get(w.node, w.node), w.name, w.state, str(w.runs), f"{w.pace:g}", w.last_error or "-") for w in found),
+        (
+            (names.get(w.node, w.node), w.name, w.state, str(w.runs), f"{w.pace:g}", w.last_error or "-")
+            for w in workers
+        ),
         key=lambda row: (natural(row[0]), row[1]),
     )
-    sink.table(table("workers", columns, rows), {"workers": [as_document(w) for w in found]})
+    sink.table(table("workers", columns, rows), {"workers": [as_document(w) for w in workers]})
 
 
 @app.command(epilog="Example: dwctl worker gateways")
 def gateways(client: Client, sink: Output) -> None:
     """List each node's S3 gateway worker processes."""
     names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
-    found = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
-    found.sort(key=lambda w: (natural(names.get(w.node, w.node)), w.number))
+    workers = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
+    workers.sort(key=lambda w: (natural(names.get(w.node, w.node)), w.number))
     columns = (
         "node",
         Column(name="worker", is_number=True),
@@ -76,9 +79,9 @@ def gateways(client: Client, sink: Output) -> None:
             str(w.replaced),
             w.last_end or "-",
         )
-        for w in found
+        for w in workers
     ]
-    sink.table(table("gateway workers", columns, rows), {"gateway_workers": [as_document(w) for w in found]})
+    sink.table(table("gateway workers", columns, rows), {"gateway_workers": [as_document(w) for w in workers]})
 
 
 @app.command("set", epilog="Example: dwctl worker set blocks.gc --pause --node n2")

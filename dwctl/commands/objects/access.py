@@ -1,4 +1,4 @@
-"""dwctl access: who may do what with buckets and objects."""
+"""dwctl access: shows and explains permissions on buckets and objects."""
 
 from __future__ import annotations
 
@@ -38,30 +38,30 @@ def explain(
             action=action,
             bucket=bucket,
             key=key,
-            conditions=dict(map(_condition, having or ())),
+            conditions=dict(map(_parse_condition, having or ())),
         )
-        found = client.ask(client.access.ExplainAccess, request)
-    statement = f" ({found.statement})" if found.statement else ""
-    text = f"{'allowed' if found.allowed else 'denied'}: {found.reason}{statement}"
-    sink.value(as_document(found), text)
-    warn_of_absent_keys(sink, found.absent_keys)
-    if not found.allowed:
+        decision = client.ask(client.access.ExplainAccess, request)
+    statement = f" ({decision.statement})" if decision.statement else ""
+    text = f"{'allowed' if decision.allowed else 'denied'}: {decision.reason}{statement}"
+    sink.value(as_document(decision), text)
+    warn_of_absent_keys(sink, decision.absent_keys)
+    if not decision.allowed:
         raise typer.Exit(Exit.FAILED)
 
 
 @app.command(epilog="Example: dwctl access show photos")
 def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="The bucket's name.")]) -> None:
     """Show a bucket's ownership, public access settings, ACL and policy."""
-    found = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket))
+    access = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket))
     lines = [
-        f"{found.bucket}, owned by {found.owner}: {'PUBLIC' if found.public else 'not public'}",
-        f"  ownership  {found.ownership or 'the writer owns each object'}",
-        f"  blocked    {', '.join(found.blocked) or 'nothing'}",
-        *(f"  granted    {one.permission} to {one.grantee}" for one in found.granted),
+        f"{access.bucket}, owned by {access.owner}: {'PUBLIC' if access.public else 'not public'}",
+        f"  ownership  {access.ownership or 'the writer owns each object'}",
+        f"  blocked    {', '.join(access.blocked) or 'nothing'}",
+        *(f"  granted    {grant.permission} to {grant.grantee}" for grant in access.granted),
     ]
-    if found.policy:
-        lines += ["policy:", indented(found.policy)]
-    sink.value(as_document(found), "\n".join(lines))
+    if access.policy:
+        lines += ["policy:", indented(access.policy)]
+    sink.value(as_document(access), "\n".join(lines))
 
 
 @app.command("new-buckets", epilog="Example: dwctl access new-buckets classic")
@@ -79,14 +79,14 @@ def new_buckets(
         raise InvalidArgument("access.new_buckets", f"expected private or classic, got {kind[:32]!r}")
     if kind:
         wanted = client.access_pb.NewBuckets(classic=kind == "classic")
-        found = client.change(client.access.SetNewBuckets, wanted)
+        setting = client.change(client.access.SetNewBuckets, wanted)
     else:
-        found = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
-    name = "classic" if found.classic else "private"
+        setting = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
+    name = "classic" if setting.classic else "private"
     sink.value({"new_buckets": name}, f"new buckets are {name}")
 
 
-def _condition(text: str) -> tuple[str, str]:
+def _parse_condition(text: str) -> tuple[str, str]:
     key, equals, value = text.partition("=")
     if not equals:
         raise InvalidArgument("access.condition", f"invalid condition: {text[:64]!r}", hint="use the form KEY=VALUE")

@@ -70,19 +70,19 @@ def create(
         encryption=encryption,
         named_key=named_key,
     )
-    made = client.change(client.stub.CreateBucket, request)
-    _warn(made.region_warning)
+    bucket = client.change(client.stub.CreateBucket, request)
+    _warn(bucket.region_warning)
     sink.value(
-        as_document(made),
-        f"created bucket {made.name} (profile {_profile(made)}, owner {made.owner})\n"
-        f"next: dwctl object put {made.name} KEY FILE",
+        as_document(bucket),
+        f"created bucket {bucket.name} (profile {_format_profile(bucket)}, owner {bucket.owner})\n"
+        f"next: dwctl object put {bucket.name} KEY FILE",
     )
 
 
 @app.command("list", epilog="Example: dwctl bucket list --json")
 def list_(client: Client, sink: Output) -> None:
     """List buckets with their object counts and sizes."""
-    found = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     columns = (
         "name",
         Column(name="owner", rank=1),
@@ -92,42 +92,43 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="created", rank=2),
     )
     rows = (
-        (b.name, b.owner, _profile(b), f"{b.objects:,}", format_bytes(b.bytes), when(b.created_unix_ms)) for b in found
+        (b.name, b.owner, _format_profile(b), f"{b.objects:,}", format_bytes(b.bytes), when(b.created_unix_ms))
+        for b in buckets
     )
-    sink.table(table("buckets", columns, rows), {"buckets": [as_document(b) for b in found]})
+    sink.table(table("buckets", columns, rows), {"buckets": [as_document(b) for b in buckets]})
 
 
 @app.command(epilog="Example: dwctl bucket show photos")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a bucket's usage, and how and why its data is stored that way."""
     buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
-    found = next((b for b in buckets if b.name == name), None)
-    if found is None:
+    bucket = next((b for b in buckets if b.name == name), None)
+    if bucket is None:
         raise NotFound("objects.no_such_bucket", f"bucket {name} not found", hint="see `dwctl bucket list`")
     request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)
-    why = client.ask(client.profiles.ExplainProfile, request)
-    held = ask_redundancy(client, name)
-    goal = bucket_survive.ask_goal(client, name) if found.survival_goal else None
+    explanation = client.ask(client.profiles.ExplainProfile, request)
+    redundancy = ask_redundancy(client, name)
+    goal = bucket_survive.ask_goal(client, name) if bucket.survival_goal else None
     limit = ask_bucket_quota(client, name)
-    federal = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
+    global_limit = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
-        f"bucket {found.name}, owned by {found.owner}, created {when(found.created_unix_ms)}",
-        f"{counted(found.objects, 'object', commas=True)}, {format_bytes(found.bytes)}",
-        *_quota("quota", limit),
-        *_quota("quota across all regions", federal),
-        *_at_rest(found),
-        *explanation_lines(why),
-        *(redundancy_lines(held) if held is not None else ()),
+        f"bucket {bucket.name}, owned by {bucket.owner}, created {when(bucket.created_unix_ms)}",
+        f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes)}",
+        *_describe_quota("quota", limit),
+        *_describe_quota("quota across all regions", global_limit),
+        *_describe_storage(bucket),
+        *explanation_lines(explanation),
+        *(redundancy_lines(redundancy) if redundancy is not None else ()),
         *([f"goal      {goal.goal}, {bucket_survive.goal_words(goal)}"] if goal else ()),
     ]
-    holding = None if held is None else redundancy_document(held)
+    holding = None if redundancy is None else redundancy_document(redundancy)
     document = {
-        **as_document(found),
-        "explanation": as_document(why),
+        **as_document(bucket),
+        "explanation": as_document(explanation),
         "holding": holding,
         "survival": None if goal is None else as_document(goal),
         "quota": None if limit is None else as_document(limit),
-        "quota_all_regions": None if federal is None else as_document(federal),
+        "quota_all_regions": None if global_limit is None else as_document(global_limit),
     }
     sink.value(document, "\n".join(lines))
 
@@ -174,8 +175,8 @@ def set_(
         )
     if audit:
         change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
-        done = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
-        sink.value(as_document(done), "\n".join((f"bucket {name}: audit {audit}", *node_lines(done.pending))))
+        reply = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
+        sink.value(as_document(reply), "\n".join((f"bucket {name}: audit {audit}", *node_lines(reply.pending))))
         return
     if not sets_documents:
         sink.value(*_set_at_rest(client, name, compression, encryption, named_key))
@@ -209,12 +210,12 @@ def _set_at_rest(
         encryption=encryption,
         named_key=named_key,
     )
-    found = client.change(client.keys.SetBucketAtRest, request)
-    _warn(found.region_warning)
-    key = f" with key {found.named_key}" if found.named_key else ""
+    settings = client.change(client.keys.SetBucketAtRest, request)
+    _warn(settings.region_warning)
+    key = f" with key {settings.named_key}" if settings.named_key else ""
     return (
-        as_document(found),
-        f"bucket {name}: encryption {found.encryption}{key}, compression {compression_name(found.compression)}",
+        as_document(settings),
+        f"bucket {name}: encryption {settings.encryption}{key}, compression {compression_name(settings.compression)}",
     )
 
 
@@ -281,14 +282,14 @@ def _warn(warning: str) -> None:
         chosen_output().note(f"warning: {warning}")
 
 
-def _quota(title: str, found: lifecycle_pb2.QuotaInfo | None) -> list[str]:
-    if found is None or not (found.bytes or found.objects):
+def _describe_quota(title: str, quota: lifecycle_pb2.QuotaInfo | None) -> list[str]:
+    if quota is None or not (quota.bytes or quota.objects):
         return []
-    caveat = "; its regions are not responding, so actual usage may be higher" if found.uncounted_buckets else ""
-    return [f"{title}: {quota_words(found)}{caveat}"]
+    caveat = "; its regions are not responding, so actual usage may be higher" if quota.uncounted_buckets else ""
+    return [f"{title}: {quota_words(quota)}{caveat}"]
 
 
-def _at_rest(bucket: admin_pb2.Bucket) -> list[str]:
+def _describe_storage(bucket: admin_pb2.Bucket) -> list[str]:
     key = f" with key {bucket.named_key}" if bucket.named_key else ""
     lines = [f"encryption {bucket.encryption}{key}, compression {compression_name(bucket.compression)}"]
     if bucket.stored_bytes != bucket.packed_bytes:
@@ -299,10 +300,10 @@ def _at_rest(bucket: admin_pb2.Bucket) -> list[str]:
     return lines
 
 
-def _profile(bucket: admin_pb2.Bucket) -> str:
-    """With what it means today, where that is not the same."""
-    means = f" ({bucket.stored_as})" if bucket.stored_as not in {"", bucket.profile} else ""
-    return f"{bucket.profile}{means}"
+def _format_profile(bucket: admin_pb2.Bucket) -> str:
+    """Returns the bucket's profile, followed by the scheme that it currently resolves to if that differs."""
+    resolved = f" ({bucket.stored_as})" if bucket.stored_as not in {"", bucket.profile} else ""
+    return f"{bucket.profile}{resolved}"
 
 
 transfer.add_to(app)

@@ -49,7 +49,10 @@ def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *
 
 
 def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
-    """The policy goes first, because it needs the highest role and can name users who do not exist."""
+    """Stores the documents on the bucket.
+
+    The policy goes first, because it needs the highest role and can name users who do not exist.
+    """
     messages, service = client.configuration_pb, client.configuration
     if "policy" in documents:
         request = messages.SetBucketPolicyRequest(

@@ -1,4 +1,4 @@
-"""dwctl bucket rules: what a bucket asks of the objects that are stored in it."""
+"""dwctl bucket rules: manages the validation rules for new objects in a bucket."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import validation_pb2
 
 HEAD_BYTES_MAX = 1 * MIB
-"""What a test sends of a file: all of one that could be held against a schema."""
+"""How much of a file `rules test` sends. It covers the largest object that can be validated against a schema."""
 
 app = typer.Typer(
     name="rules", help="Manage a bucket's object validation rules: show, set, unset, test.", no_args_is_help=True
@@ -34,7 +34,7 @@ BucketArgument = Annotated[str, typer.Argument(help="The bucket's name.")]
 def show(client: Client, sink: Output, bucket: BucketArgument) -> None:
     """Show a bucket's validation rules. A rule that is not set allows everything."""
     request = client.validation_pb.GetBucketRulesRequest(bucket=bucket)
-    _print(sink, bucket, client.ask(client.validation.GetBucketRules, request))
+    _print_rules(sink, bucket, client.ask(client.validation.GetBucketRules, request))
 
 
 @app.command("set", epilog="Example: dwctl bucket rules set photos --max-size 20MiB --type 'image/*'")
@@ -74,10 +74,10 @@ def set_(
         types=types or (),
         key=key,
         plain_keys=plain_keys,
-        schema=_schema(schema) if schema else "",
+        schema=_read_schema(schema) if schema else "",
     )
     request = client.validation_pb.SetBucketRulesRequest(bucket=bucket, rules=rules)
-    _print(sink, bucket, client.change(client.validation.SetBucketRules, request))
+    _print_rules(sink, bucket, client.change(client.validation.SetBucketRules, request))
 
 
 @app.command(epilog="Example: dwctl bucket rules unset photos max-size")
@@ -94,7 +94,7 @@ def unset(
         bucket=bucket,
         unset=rules or ("max-size", "types", "key", "plain-keys", "schema"),
     )
-    _print(sink, bucket, client.change(client.validation.SetBucketRules, request))
+    _print_rules(sink, bucket, client.change(client.validation.SetBucketRules, request))
 
 
 @app.command("test", epilog="Example: dwctl bucket rules test photos cats/tom.jpg ./tom.jpg")
@@ -127,25 +127,25 @@ def judge(
         raise typer.Exit(Exit.FAILED)
 
 
-def _schema(file: Path) -> str:
+def _read_schema(file: Path) -> str:
     with blaming(file):
         return (
-            read_text(file if file.is_fifo() or file.is_char_device() else _regular(file)) or "\n"
-        )  # the node refuses that, and would take no text for no change
+            read_text(file if file.is_fifo() or file.is_char_device() else _require_regular_file(file)) or "\n"
+        )  # the node rejects a blank schema, but would read an empty string as "no change"
 
 
 def _head(file: Path) -> bytes:
-    with blaming(file), _regular(file).open("rb") as stream:
+    with blaming(file), _require_regular_file(file).open("rb") as stream:
         return stream.read(HEAD_BYTES_MAX)
 
 
-def _regular(file: Path) -> Path:
+def _require_regular_file(file: Path) -> Path:
     if not file.is_file():
         raise NotFound("dwctl.no_such_file", f"file {file} not found", hint="specify a regular file")
     return file
 
 
-def _print(sink: Output, bucket: str, rules: validation_pb2.BucketRules) -> None:
+def _print_rules(sink: Output, bucket: str, rules: validation_pb2.BucketRules) -> None:
     fields = {
         "max-size": format_bytes(rules.max_size) if rules.max_size else "",
         "types": ", ".join(rules.types),

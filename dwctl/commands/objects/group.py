@@ -1,4 +1,4 @@
-"""dwctl group: users who share policies."""
+"""dwctl group: manages groups of users who share policies."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def create(
     user: Annotated[list[str] | None, typer.Option(help="A member; repeatable.")] = None,
 ) -> None:
     """Create a group."""
-    _tell(
+    _print_group(
         sink, client.change(client.iam.CreateIamGroup, client.iam_pb.IamGroup(name=name, policies=policy, users=user))
     )
 
@@ -35,21 +35,25 @@ def create(
 @app.command("list", epilog="Example: dwctl group list")
 def list_(client: Client, sink: Output) -> None:
     """List groups with their policies and members."""
-    found = client.ask(client.iam.ListIamGroups, client.iam_pb.ListIamRequest())
-    rows = ((one.name, ", ".join(one.policies) or "-", ", ".join(one.users) or "-") for one in found.groups)
-    sink.table(table("groups", ("name", "policies", "members"), rows), as_document(found))
+    reply = client.ask(client.iam.ListIamGroups, client.iam_pb.ListIamRequest())
+    rows = ((group.name, ", ".join(group.policies) or "-", ", ".join(group.users) or "-") for group in reply.groups)
+    sink.table(table("groups", ("name", "policies", "members"), rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl group add analysts bob")
 def add(client: Client, sink: Output, name: NameArgument, users: UsersArgument) -> None:
     """Add users to a group."""
-    _tell(sink, client.change(client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=name, add_users=users)))
+    _print_group(
+        sink, client.change(client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=name, add_users=users))
+    )
 
 
 @app.command(epilog="Example: dwctl group remove analysts bob")
 def remove(client: Client, sink: Output, name: NameArgument, users: UsersArgument) -> None:
     """Remove users from a group."""
-    _tell(sink, client.change(client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=name, remove_users=users)))
+    _print_group(
+        sink, client.change(client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=name, remove_users=users))
+    )
 
 
 @app.command(epilog="Example: dwctl group delete analysts --yes")
@@ -60,6 +64,6 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.value({"deleted": name}, f"deleted group {name}")
 
 
-def _tell(sink: Output, group: iam_pb2.IamGroup) -> None:
+def _print_group(sink: Output, group: iam_pb2.IamGroup) -> None:
     policies, users = (", ".join(names) or "none" for names in (group.policies, group.users))
     sink.value(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}")

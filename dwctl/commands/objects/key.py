@@ -52,11 +52,11 @@ def create(
         request.expires_unix_ms = parse_time(expires, now_unix_ms(), ahead=True)
     if policy_file is not None:
         request.policy = read_policy(policy_file)
-    made = client.change(client.stub.CreateAccessKey, request)
-    lines = [f"access key {made.id}"]
-    lines += [f"expires    {when(made.expires_unix_ms)}"] if made.expires_unix_ms else []
-    lines += [f"secret     {made.secret}", "Save the secret now: it is not shown again."] if made.secret else []
-    sink.value(as_document(made), "\n".join(lines))
+    key = client.change(client.stub.CreateAccessKey, request)
+    lines = [f"access key {key.id}"]
+    lines += [f"expires    {when(key.expires_unix_ms)}"] if key.expires_unix_ms else []
+    lines += [f"secret     {key.secret}", "Save the secret now: it is not shown again."] if key.secret else []
+    sink.value(as_document(key), "\n".join(lines))
 
 
 @app.command("list", epilog="Example: dwctl key list")
@@ -65,31 +65,31 @@ def list_(client: Client, sink: Output) -> None:
     keys = [key for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users for key in user.keys]
     rows = (
         (
-            one.id,
-            one.user,
-            state_of(one),
-            "yes" if one.has_policy else "no",
-            _time(one.expires_unix_ms),
-            _time(one.last_used_unix_ms),
+            access_key.id,
+            access_key.user,
+            state_of(access_key),
+            "yes" if access_key.has_policy else "no",
+            _format_time(access_key.expires_unix_ms),
+            _format_time(access_key.last_used_unix_ms),
         )
-        for one in keys
+        for access_key in keys
     )
     columns = ("id", "user", "state", Column(name="policy", rank=1), "expires", "last used")
-    sink.table(table("keys", columns, rows), {"keys": [as_document(one) for one in keys]})
+    sink.table(table("keys", columns, rows), {"keys": [as_document(access_key) for access_key in keys]})
 
 
 @app.command(epilog="Example: dwctl key show DWAKEXAMPLE")
 def show(client: Client, sink: Output, key: IdArgument) -> None:
     """Show an access key with its policy. The secret is not shown."""
-    found = client.ask(client.iam.GetAccessKey, client.iam_pb.GetAccessKeyRequest(id=key))
+    info = client.ask(client.iam.GetAccessKey, client.iam_pb.GetAccessKeyRequest(id=key))
     lines = [
-        f"key {found.id} of user {found.user}, {state_of(found)}",
-        f"  created    {when(found.created_unix_ms)}",
-        f"  expires    {_time(found.expires_unix_ms)}",
-        f"  last used  {_time(found.last_used_unix_ms)}",
-        *(["policy:", indented(found.policy)] if found.policy else []),
+        f"key {info.id} of user {info.user}, {state_of(info)}",
+        f"  created    {when(info.created_unix_ms)}",
+        f"  expires    {_format_time(info.expires_unix_ms)}",
+        f"  last used  {_format_time(info.last_used_unix_ms)}",
+        *(["policy:", indented(info.policy)] if info.policy else []),
     ]
-    sink.value(as_document(found), "\n".join(lines))
+    sink.value(as_document(info), "\n".join(lines))
 
 
 def state_of(key: admin_pb2.AccessKey) -> str:
@@ -98,26 +98,26 @@ def state_of(key: admin_pb2.AccessKey) -> str:
     return "expired" if 0 < key.expires_unix_ms <= now_unix_ms() else "enabled"
 
 
-def _time(unix_ms: int) -> str:
+def _format_time(unix_ms: int) -> str:
     return when(unix_ms) if unix_ms else "-"
 
 
-def _set(client: Client, sink: Output, key: str, *, enabled: bool) -> None:
-    made = client.change(client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key, enabled=enabled))
-    sink.value(as_document(made), f"key {key} is {'enabled' if enabled else 'disabled'}")
+def _set_enabled(client: Client, sink: Output, key: str, *, enabled: bool) -> None:
+    updated = client.change(client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key, enabled=enabled))
+    sink.value(as_document(updated), f"key {key} is {'enabled' if enabled else 'disabled'}")
 
 
 @app.command(epilog="Example: dwctl key enable DWAKEXAMPLE")
 def enable(client: Client, sink: Output, key: IdArgument) -> None:
     """Enable a disabled access key."""
-    _set(client, sink, key, enabled=True)
+    _set_enabled(client, sink, key, enabled=True)
 
 
 @app.command(epilog="Example: dwctl key disable DWAKEXAMPLE --yes")
 def disable(client: Client, sink: Output, key: IdArgument, yes: YesFlag = False) -> None:
     """Disable an access key on every node."""
     confirm(f"Disable access key {key}?", yes=yes, scripts_pass=True)
-    _set(client, sink, key, enabled=False)
+    _set_enabled(client, sink, key, enabled=False)
 
 
 @app.command(epilog="Example: dwctl key delete DWAKEXAMPLE --yes")

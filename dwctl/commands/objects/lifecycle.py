@@ -1,4 +1,4 @@
-"""dwctl lifecycle: what becomes of objects by the rules of their buckets."""
+"""dwctl lifecycle: shows a bucket's lifecycle rules and previews their effect."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def show(
 ) -> None:
     """Show a bucket's lifecycle rules and their progress."""
     request = client.lifecycle_pb.ShowLifecycleRequest(bucket=bucket, preview=dry_run, limit=limit)
-    found = client.ask(client.lifecycle.ShowLifecycle, request)
-    if dry_run and found.rules:
+    reply = client.ask(client.lifecycle.ShowLifecycle, request)
+    if dry_run and reply.rules:
         columns = (
             "key",
             Column(name="version", rank=3),
@@ -42,16 +42,16 @@ def show(
             Column(name="due since", rank=1),
         )
         rows = (
-            (c.key, c.version or "-", format_bytes(c.size), _action(c), c.rule, when(c.due_unix_ms))
-            for c in found.coming
+            (c.key, c.version or "-", format_bytes(c.size), _format_action(c), c.rule, when(c.due_unix_ms))
+            for c in reply.coming
         )
-        title = f"objects due at {when(found.next_unix_ms)}"
-        sink.table(table(title, columns, rows), as_document(found))
-        more = ", more not shown" if found.more else ""
-        scanned = counted(found.scanned, "scanned row", commas=True)
-        sink.note(f"found {len(found.coming)} in {scanned}{more}; nothing was changed")
+        title = f"objects due at {when(reply.next_unix_ms)}"
+        sink.table(table(title, columns, rows), as_document(reply))
+        more = ", more not shown" if reply.more else ""
+        scanned = counted(reply.scanned, "scanned row", commas=True)
+        sink.note(f"found {len(reply.coming)} in {scanned}{more}; nothing was changed")
         return
-    sink.value(as_document(found), "\n".join(_lines(found)))
+    sink.value(as_document(reply), "\n".join(_describe_lifecycle(reply)))
 
 
 @app.command("set-day", epilog="Example: dwctl lifecycle set-day 60 --yes")
@@ -71,22 +71,22 @@ def set_day(
     sink.value({"day_seconds": seconds or DAY_SECONDS}, words)
 
 
-def _action(coming: lifecycle_pb2.LifecycleComing) -> str:
-    return f"{coming.action}: skipped (locked)" if coming.stays else coming.action
+def _format_action(upcoming: lifecycle_pb2.LifecycleComing) -> str:
+    return f"{upcoming.action}: skipped (locked)" if upcoming.stays else upcoming.action
 
 
-def _lines(found: lifecycle_pb2.ShowLifecycleReply) -> list[str]:
-    if not found.rules:
-        return [f"bucket {found.bucket} has no lifecycle rules"]
-    lines = [f"{rule.id}{'' if rule.enabled else ' (disabled)'}: {rule.words}" for rule in found.rules]
-    for one in found.passes:
-        if not one.as_of_unix_ms:
-            lines.append(f"shard {one.group}: not scanned yet")
-        elif one.ended:
-            lines.append(f"shard {one.group}: done as of {when(one.as_of_unix_ms)}")
+def _describe_lifecycle(reply: lifecycle_pb2.ShowLifecycleReply) -> list[str]:
+    if not reply.rules:
+        return [f"bucket {reply.bucket} has no lifecycle rules"]
+    lines = [f"{rule.id}{'' if rule.enabled else ' (disabled)'}: {rule.words}" for rule in reply.rules]
+    for scan in reply.passes:
+        if not scan.as_of_unix_ms:
+            lines.append(f"shard {scan.group}: not scanned yet")
+        elif scan.ended:
+            lines.append(f"shard {scan.group}: done as of {when(scan.as_of_unix_ms)}")
         else:
-            where = one.key or "the start"
-            lines.append(f"shard {one.group}: in progress since {when(one.as_of_unix_ms)}, at {where}")
-    if found.day_seconds != DAY_SECONDS:
-        lines.append(f"a lifecycle day is {found.day_seconds:g} s; see `dwctl lifecycle set-day`")
+            where = scan.key or "the start"
+            lines.append(f"shard {scan.group}: in progress since {when(scan.as_of_unix_ms)}, at {where}")
+    if reply.day_seconds != DAY_SECONDS:
+        lines.append(f"a lifecycle day is {reply.day_seconds:g} s; see `dwctl lifecycle set-day`")
     return lines

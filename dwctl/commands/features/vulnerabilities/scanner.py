@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 @frozen
 class Target:
-    """What is scanned. Scans with the same `names` are compared with each other."""
+    """The components to scan. A scan is compared with the previous one that had the same `names`."""
 
     names: tuple[str, ...]
     components: tuple[Component, ...]
@@ -60,18 +60,18 @@ class ScanOptions:
 
 
 def scan_options(*, ignore: Path | None, against: Path | None, out: Sequence[Path], fail_on: Severity) -> ScanOptions:
-    """Reads all that may be wrong before a long scan begins. Raises InvalidArgument."""
+    """Loads and validates the options, so that mistakes surface before a long scan. Raises InvalidArgument."""
     return ScanOptions(
         fail_on=fail_on,
         ignores=ignores_of(ignore, now_unix_ms()),
-        against=_report(against) if against else None,
-        out={path: _form(path) for path in out},
+        against=_load_report(against) if against else None,
+        out={path: _choose_renderer(path) for path in out},
     )
 
 
 def pinned(locks: Sequence[Path]) -> Target:
-    found = merged(one for lock in locks for one in pins(text_of(lock), str(lock)))
-    return Target(names=tuple(str(lock.resolve()) for lock in locks), components=found)
+    components = merged(component for lock in locks for component in pins(text_of(lock), str(lock)))
+    return Target(names=tuple(str(lock.resolve()) for lock in locks), components=components)
 
 
 def of_this_machine(*, system: bool) -> Target:
@@ -84,67 +84,69 @@ def of_nodes(inventory: pb.Inventory, cluster: ClusterContext | None) -> Target:
 
 
 def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan:
-    """Scans, writes the reports, and keeps the scan for the next one. Raises InvalidArgument."""
-    now, kept_at = now_unix_ms(), _kept_at(target)
+    """Scans the target, writes the reports, and saves the result for the next comparison. Raises InvalidArgument."""
+    now, saved_path = now_unix_ms(), _locate_last_scan(target)
     before = ordered.against
     with suppress(InvalidArgument):
-        before = before or _report(kept_at)
-    known = AdvisorySet(doubts=target.gaps) + asyncio.run(load_advisories(source, target.components, now))
-    found = evaluate(
-        target.components, known, now_unix_ms=now, fail_on=ordered.fail_on, ignores=ordered.ignores, before=before
+        before = before or _load_report(saved_path)
+    advisories = AdvisorySet(doubts=target.gaps) + asyncio.run(load_advisories(source, target.components, now))
+    result = evaluate(
+        target.components, advisories, now_unix_ms=now, fail_on=ordered.fail_on, ignores=ordered.ignores, before=before
     )
     for path, form in ordered.out.items():
         with blaming(path):
-            write_whole(path, form(found, target).decode() + "\n")
+            write_whole(path, form(result, target).decode() + "\n")
     with suppress(OSError):  # without a home there is no last scan to compare with
-        kept_at.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_whole(kept_at, to_json(found).decode())
-    return found
+        saved_path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_whole(saved_path, to_json(result).decode())
+    return result
 
 
 def show(found: Scan, ordered: ScanOptions, sink: Output) -> None:
-    document = _document(found)
+    document = _to_document(found)
     if sink.as_json or found.findings:
-        sink.table(findings_table(_rows(found)), document)
-    for line in _remarks(found, ordered):
+        sink.table(findings_table(_build_rows(found)), document)
+    for line in _format_notes(found, ordered):
         sink.note(line)
     if not sink.as_json:
         sink.value(document, f"{found.verdict}: {reports.summary(found)}")
 
 
-def _document(found: Scan) -> dict[str, Any]:
-    document: dict[str, Any] = json.loads(to_json(found))
+def _to_document(result: Scan) -> dict[str, Any]:
+    document: dict[str, Any] = json.loads(to_json(result))
     return document
 
 
-def _rows(found: Scan) -> Iterator[Row]:
-    for one in found.findings:
-        score, component = one.rating.score if one.rating else None, one.component
-        yield Row(one.id, one.severity, score, str(component), one.fixed_in, one.state, component.places, one.summary)
+def _build_rows(result: Scan) -> Iterator[Row]:
+    for item in result.findings:
+        score, component = item.rating.score if item.rating else None, item.component
+        yield Row(
+            item.id, item.severity, score, str(component), item.fixed_in, item.state, component.places, item.summary
+        )
 
 
-def _remarks(found: Scan, ordered: ScanOptions) -> Iterator[str]:
-    yield from (f"source: {one}" for one in found.sources)
-    yield from (f"{one.id} is ignored {one.ignored}" for one in found.findings if one.ignored)
-    yield from found.notes
-    locked = {one.name for one in found.components if not one.cpe and one.places != (inventory.INSTALLED,)}
-    if other := [one for one in found.components if one.name in locked and one.places == (inventory.INSTALLED,)]:
-        yield f"installed version differs from the lock file: {first_few(other)}"
-    if new := [one.id for one in found.findings if one.is_new]:
+def _format_notes(result: Scan, options: ScanOptions) -> Iterator[str]:
+    yield from (f"source: {source}" for source in result.sources)
+    yield from (f"{finding.id} is ignored {finding.ignored}" for finding in result.findings if finding.ignored)
+    yield from result.notes
+    locked = {part.name for part in result.components if not part.cpe and part.places != (inventory.INSTALLED,)}
+    if drifted := [part for part in result.components if part.name in locked and part.places == (inventory.INSTALLED,)]:
+        yield f"installed version differs from the lock file: {first_few(drifted)}"
+    if new := [finding.id for finding in result.findings if finding.is_new]:
         yield f"new since the last scan: {first_few(new)}"
-    if found.gone:
-        yield f"no longer found since the last scan: {first_few(one.id for one in found.gone)}"
-    yield from (f"incomplete scan: {one}" for one in found.doubts)
-    if ordered.out:
-        yield f"wrote {first_few(ordered.out)}"
+    if result.gone:
+        yield f"no longer found since the last scan: {first_few(finding.id for finding in result.gone)}"
+    yield from (f"incomplete scan: {reason}" for reason in result.doubts)
+    if options.out:
+        yield f"wrote {first_few(options.out)}"
 
 
-def _form(path: Path) -> Callable[[Scan, Target], bytes]:
+def _choose_renderer(path: Path) -> Callable[[Scan, Target], bytes]:
     forms: dict[str, Callable[[Scan, Target], bytes]] = {
-        ".cdx.json": _sbom,
-        ".json": lambda found, _: json_line(_document(found)).encode(),
-        ".sarif": lambda found, _: reports.sarif(found),
-        ".html": lambda found, _: reports.html(found),
+        ".cdx.json": _render_sbom,
+        ".json": lambda result, _: json_line(_to_document(result)).encode(),
+        ".sarif": lambda result, _: reports.sarif(result),
+        ".html": lambda result, _: reports.html(result),
     }
     for ending, form in forms.items():
         if path.name.lower().endswith(ending):
@@ -154,13 +156,13 @@ def _form(path: Path) -> Callable[[Scan, Target], bytes]:
     )
 
 
-def _sbom(found: Scan, target: Target) -> bytes:
+def _render_sbom(result: Scan, target: Target) -> bytes:
     from dwd.features.vulnerabilities.core.sbom import sbom
 
-    return sbom(found.components, now_unix_ms=found.scanned_unix_ms, gaps=target.gaps)
+    return sbom(result.components, now_unix_ms=result.scanned_unix_ms, gaps=target.gaps)
 
 
-def _report(path: Path) -> Scan:
+def _load_report(path: Path) -> Scan:
     try:
         return from_json(Scan, text_of(path).encode())
     except Corrupt:
@@ -168,5 +170,5 @@ def _report(path: Path) -> Scan:
         raise InvalidArgument("advisories.file", f"{path} is not a valid scan report", hint=hint) from None
 
 
-def _kept_at(target: Target) -> Path:
+def _locate_last_scan(target: Target) -> Path:
     return state_home() / "scans" / f"{hashlib.sha256(repr(sorted(target.names)).encode()).hexdigest()[:32]}.json"
