@@ -1,10 +1,10 @@
-"""Brings the acts of this node into the trail: in batches, in order, and each once.
+"""Appends this node's events to the audit log: in batches, in order, and exactly once.
 
-One task sends a batch at a time, and goes on trying until the trail has it. Another writes to the spool whatever has
-to wait. Neither is a worker, because no operator may pause them, and neither runs while nothing happens.
+One task sends a batch at a time, and retries until the log has it. Another writes waiting batches to the spool. Neither
+is a worker, because operators must not pause them, and neither runs while there are no events.
 
-Hazard: a crash loses the acts that were noted, and neither committed nor spooled yet. That is about a second at most.
-The next start tells the trail so.
+Hazard: a crash loses queued events that are neither committed nor spooled, about a second's worth at most. The next
+start records that in the log.
 """
 
 from __future__ import annotations
@@ -37,23 +37,23 @@ from dwd.meta.core.tx import INTEGER_MAX
 from dwd.runtime.tasks import Tasks
 
 LINGER_SECONDS = 0.25
-"""A batch for which nobody waits stays open for so long."""
+"""How long a batch stays open if no caller waits for it."""
 GLANCE_SECONDS = 0.001
 QUIET_GLANCES = 5
 GATHER_SECONDS_MAX = 0.05
-"""In a burst, a batch stays open until so many glances in a row find no new caller, and at most for so long."""
+"""In a burst, a batch stays open until QUIET_GLANCES polls in a row find no new caller, but at most this long."""
 RECORD_SECONDS = 5.0
-"""`record` waits so long. A batch that has been on its way for longer makes the trail unavailable."""
+"""The timeout of `record`. If a batch is in flight for longer, the log counts as unavailable."""
 UNAVAILABLE_SECONDS = 1.0
-"""`record` waits so long for an unavailable trail to come back."""
+"""How long `record` waits for an unavailable log to recover."""
 TICK_SECONDS = 0.05
-"""Either wait may end so much sooner, because a timer for each caller costs more than encoding its act."""
+"""Either wait may end this much early. Callers share timers, because one costs more than encoding an event."""
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2
-"""The backlog is written to disk when a batch has waited for that long, or when it has more batches than this."""
+"""The backlog is written to disk when a batch has waited for SAVE_SECONDS, or there are more batches than this."""
 LAST_SECONDS = 0.5
-"""A node that stops waits so long for the trail, and then spools the rest."""
+"""How long a stopping node waits for the audit log before it spools the remaining events."""
 
 _log = structlog.get_logger("dwd.audit")
 
@@ -80,23 +80,23 @@ class _Waiting:
         loop = asyncio.get_running_loop()
         tick = (loop.time() + seconds) // TICK_SECONDS
         if tick not in self._alarms:
-            self._alarms[tick] = asyncio.Event(), loop.call_later(seconds, self._ring, tick)
+            self._alarms[tick] = asyncio.Event(), loop.call_later(seconds, self._wake_waiters, tick)
         await self._alarms[tick][0].wait()
         return self._done
 
     def finish(self) -> None:
         self._done = True
         for tick in list(self._alarms):
-            self._ring(tick)
+            self._wake_waiters(tick)
 
-    def _ring(self, tick: float) -> None:
+    def _wake_waiters(self, tick: float) -> None:
         event, timer = self._alarms.pop(tick)
         timer.cancel()
         event.set()
 
 
 class Recorder:
-    """Implements `Trail`, inside `running`. Call `wake` whenever control has changed."""
+    """Implements `AuditLog` while `running` is active. Call `wake` whenever the control group changes."""
 
     def __init__(
         self, *, node: NodeId, meta: Appender, spool: Spool, clock: Clock, bytes_max: int = BACKLOG_BYTES_MAX
@@ -104,23 +104,23 @@ class Recorder:
         self._node, self._meta, self._spool, self._clock = node, meta, spool, clock
         self._backlog = Backlog(meta.random_id(), clock, bytes_max=bytes_max)
         self._waiting: dict[Batch, _Waiting] = {}
-        self._crowded = False
+        self._in_burst = False
         self._sending_since: float | None = None
         self._on_disk: set[Batch] = set()
         self._lost = 0
         self._disk_fails = False
-        self._stirred, self._filled, self._stopping = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self._wakeup, self._filled, self._stopping = asyncio.Event(), asyncio.Event(), asyncio.Event()
 
     @asynccontextmanager
     async def running(self, on_fatal: Callable[[BaseException], None]) -> AsyncIterator[None]:
-        """Raises what reading the spool raises."""
-        found = await asyncio.to_thread(self._spool.found, self._clock.unix_ms())
-        self._backlog.adopt(found)
-        self._on_disk.update(found)
+        """Recovers the spool, and sends events during the block. Raises whatever reading the spool raises."""
+        recovered = await asyncio.to_thread(self._spool.found, self._clock.unix_ms())
+        self._backlog.adopt(recovered)
+        self._on_disk.update(recovered)
         if await asyncio.to_thread(self._spool.was_running):
             self.note(crash_note(self._clock.unix_ms()))
         else:
-            await self._mark(self._spool.mark_running)
+            await self._update_marker(self._spool.mark_running)
         async with Tasks("audit", lambda _name, error: on_fatal(error)) as tasks:
             sending = tasks.spawn(self._keep_sending(), name="send")
             saving = tasks.spawn(self._keep_saving(), name="save")
@@ -135,7 +135,7 @@ class Recorder:
                 self._filled.set()
                 await asyncio.wait({saving})
                 if all(batch.saved for batch in self._backlog.batches):
-                    await self._mark(self._spool.mark_stopped)
+                    await self._update_marker(self._spool.mark_stopped)
 
     def note(self, event: AuditEvent | bytes) -> None:
         if self._add(event) is None:
@@ -143,7 +143,7 @@ class Recorder:
             self._count_lost(1, "overflow")
 
     async def record(self, event: AuditEvent | bytes) -> None:
-        if self._is_stalled():  # the act stays out of the spool: its caller is about to be refused
+        if self._is_stalled():  # the event stays out of the spool: its caller is about to be refused
             await self._wait_for(self._backlog.batches[0], UNAVAILABLE_SECONDS)
         batch = self._add(event)
         if batch is None:
@@ -154,12 +154,12 @@ class Recorder:
         return not self._is_stalled() and self._meta.has_trail()
 
     async def flush(self, seconds: float = RECORD_SECONDS) -> None:
-        """Returns once the trail has all that was noted here. Raises Unavailable."""
+        """Waits until the audit log has all events queued on this node. Raises Unavailable."""
         if self._backlog.batches:
             await self._wait_for(self._backlog.batches[-1], seconds)
 
     def wake(self) -> None:
-        self._stirred.set()
+        self._wakeup.set()
 
     def status(self) -> RecorderStatus:
         batches, exists = self._backlog.batches, self._meta.has_trail()
@@ -171,8 +171,8 @@ class Recorder:
             lost=self._lost,
         )
 
-    async def _mark(self, change: Callable[[], None]) -> None:
-        """A full disk must not keep the daemon from starting."""
+    async def _update_marker(self, change: Callable[[], None]) -> None:
+        """Updates the spool's crash marker. Errors are only logged, so that a full disk cannot prevent a start."""
         try:
             await asyncio.to_thread(change)
         except DwError as error:
@@ -183,7 +183,7 @@ class Recorder:
     def _add(self, event: AuditEvent | bytes) -> Batch | None:
         batch = self._backlog.add(event if isinstance(event, bytes) else encode_event(event))
         if batch is not None and (batch.count == 1 or batch.closed):
-            self._stirred.set()
+            self._wakeup.set()
             self._filled.set()
         return batch
 
@@ -194,7 +194,7 @@ class Recorder:
         waiting = self._waiting.get(batch)
         if waiting is None:
             waiting = self._waiting[batch] = _Waiting()
-            self._stirred.set()
+            self._wakeup.set()
         waiting.count += 1
         if not await waiting.wait(seconds):
             raise unavailable(exists=self._meta.has_trail())
@@ -203,7 +203,7 @@ class Recorder:
         batches = self._backlog.batches
         while True:
             while not batches:
-                await self._rest(None)
+                await self._wait_for_wakeup(None)
             batch = batches[0]
             await self._gather(batch)
             batch.closed, self._sending_since = True, self._clock.monotonic()
@@ -211,25 +211,25 @@ class Recorder:
             self._backlog.pop()
             self._sending_since = None
             waiting = self._waiting.pop(batch, None)
-            self._crowded = waiting is not None and waiting.count > 1
+            self._in_burst = waiting is not None and waiting.count > 1
             if waiting is not None:
                 waiting.finish()
 
     async def _gather(self, batch: Batch) -> None:
-        """Leaves a batch open for further acts, for as long as that is worth it."""
+        """Keeps a batch open for more events until it is full, is awaited, or times out. A burst extends the wait."""
         age = min(max(0, self._clock.unix_ms() - batch.since_ms) / 1000, LINGER_SECONDS)
         began = self._clock.monotonic() - age
         while not batch.closed and batch not in self._waiting:
             left = began + LINGER_SECONDS - self._clock.monotonic()
-            if left <= 0 or not await self._rest(left):
+            if left <= 0 or not await self._wait_for_wakeup(left):
                 return
-        if self._crowded and (waiting := self._waiting.get(batch)):
+        if self._in_burst and (waiting := self._waiting.get(batch)):
             await self._gather_burst(batch, waiting, until=began + GATHER_SECONDS_MAX)
 
     async def _gather_burst(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
-        """A commit costs as much as many requests, so it waits for those that are still coming.
+        """Waits while new callers keep arriving, because one commit costs as much as many requests.
 
-        A glance takes a whole turn of the event loop. So a busy node waits longer than an idle one.
+        Each poll takes a whole turn of the event loop, so a busy node waits longer than an idle one.
         """
         quiet = 0
         while quiet < QUIET_GLANCES and not batch.closed and self._clock.monotonic() < until:
@@ -237,32 +237,32 @@ class Recorder:
             await asyncio.sleep(GLANCE_SECONDS)
             quiet = quiet + 1 if waiting.count == callers else 0
 
-    async def _rest(self, seconds: float | None) -> bool:
+    async def _wait_for_wakeup(self, seconds: float | None) -> bool:
         """Returns whether something happened before the time was up."""
-        self._stirred.clear()
+        self._wakeup.clear()
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                await self._stirred.wait()
-        return self._stirred.is_set()
+                await self._wakeup.wait()
+        return self._wakeup.is_set()
 
     async def _deliver(self, batch: Batch) -> None:
-        acts, reported = batch.acts, False
+        events, reported = batch.acts, False
         while True:
             while not self._meta.has_trail():
-                await self._rest(None)
+                await self._wait_for_wakeup(None)
             try:
-                acts = acts or await self._read(batch)
-                command = AppendActs(node=self._node, stream=batch.stream, number=batch.number, acts=tuple(acts))
+                events = events or await self._read(batch)
+                command = AppendActs(node=self._node, stream=batch.stream, number=batch.number, acts=tuple(events))
                 await self._meta.trail(command, deadline=self._clock.monotonic() + RECORD_SECONDS)
             except DwError as error:
                 if isinstance(error, InvalidArgument):
-                    acts = [self._sound(event) for event in acts]
+                    events = [self._replace_if_malformed(event) for event in events]
                 if not reported:
                     _log.warning("events are waiting for the audit log", code=error.code, error=error.message)
                 reported = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:
-                metrics.RECORDED.add(len(acts))
+                metrics.RECORDED.add(len(events))
                 return
 
     async def _read(self, batch: Batch) -> list[bytes]:
@@ -272,8 +272,8 @@ class Recorder:
             self._count_lost(batch.count or 1, "damaged")
             return [lost_events(batch.count, batch.since_ms, "a spool file on the node was corrupt")]
 
-    def _sound(self, event: bytes) -> bytes:
-        """Returns the act, or a note of its loss. One malformed act must not hold up all that follow."""
+    def _replace_if_malformed(self, event: bytes) -> bytes:
+        """Returns the event, or a loss notice if it is malformed, so that it cannot block later events."""
         with suppress(Corrupt):
             if decode_event(event).at_ms <= INTEGER_MAX:
                 return event

@@ -1,10 +1,10 @@
-"""Asks the replicas of the trail, and believes an answer when two of them give it.
+"""Queries the audit log's replicas, and trusts a result when two of them agree.
 
-Each replica checks what it reads against the chain. That does not show a forger who has computed the hashes anew on
-one disk, but a second replica does. Whoever meets a wrong replica has all of them scanned and compared, and the
-group's leader then replaces the wrong one (`dwd.meta.workers.checkpoint`).
+Each replica checks what it reads against the hash chain. Only a second replica can expose a forger who recomputed the
+hashes on one disk. A node that finds a corrupt replica has all of them scanned and compared. The group's leader then
+replaces the corrupt one (`dwd.meta.workers.checkpoint`).
 
-Hazard: when only one replica answers, its own check is all there is.
+Hazard: if only one replica responds, its own check is the only protection.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ from dwd.runtime.concurrency import fan_out
 A = TypeVar("A")
 
 ASK_SECONDS = 5.0
-"""One replica gets so long."""
+"""The timeout of a query to one replica."""
 SUSPECT_SECONDS = 60.0
-"""A node has the replicas scanned at most so often."""
+"""The minimum interval between a node's requests to scan the replicas."""
 
 _log = structlog.get_logger("dwd.audit")
 
 
 class Replicas:
-    """`suspect` has one node scan its replica, and compare all replicas if it leads."""
+    """A client of the audit group. `suspect` makes a node scan its replica, and compare all replicas if it leads."""
 
     def __init__(
         self,
@@ -58,35 +58,35 @@ class Replicas:
         self._node, self._meta, self._local, self._peers = node, meta, local, peers
         self._suspect, self._clock = suspect, clock
         self._index = LogIndex(0)
-        """No answer is older than this, which is the newest that was seen."""
+        """The newest log index seen so far. No later result may be older."""
         self._holders: tuple[NodeId, ...] = ()
         self._suspected_at = float("-inf")
 
     async def head(self, *, fresh: bool = False) -> TrailHead:
-        """Returns the head of the nearest sound replica. Raises Unavailable, Corrupt."""
-        return (await self._nearest(fresh=fresh))[1]
+        """Returns the head of the nearest intact replica. Raises Unavailable, Corrupt."""
+        return (await self._read_nearest_head(fresh=fresh))[1]
 
     async def furthest(self, *, fresh: bool = False) -> TrailHead:
         """Returns the longer of two replicas' heads, so that one whose end was cut off hides nothing."""
-        nearest, head = await self._nearest(fresh=fresh)
+        nearest, head = await self._read_nearest_head(fresh=fresh)
         deadline = self._clock.monotonic() + ASK_SECONDS
-        for node in self._holding():
+        for node in self._list_holders():
             if node != nearest:
                 with suppress(DwError):
-                    other = await self._ask(node, GetTrailHead(index_min=head.index), deadline)
-                    self._index = max(self._index, other.index)
-                    return other if other.last > head.last else head
+                    second_head = await self._ask(node, GetTrailHead(index_min=head.index), deadline)
+                    self._index = max(self._index, second_head.index)
+                    return second_head if second_head.last > head.last else head
         return head
 
     async def agreed(
         self, question: StaleQuery[A], gist: Callable[[A], Hashable], *, brief: StaleQuery[A] | None = None
     ) -> A:
-        """Returns an answer whose gist two replicas agree on. Call it after `head`, with a question that ends there.
+        """Returns a result whose `gist` (comparison key) is equal on two replicas.
 
-        The second replica is asked the `brief` form, whose answer has the same gist. Raises Unavailable, Corrupt, and
-        NotFound when records were trimmed meanwhile.
+        Call it after `head`, with a query that ends at that head. The second replica gets the `brief` query, whose
+        result has the same key. Raises Unavailable, Corrupt, or NotFound if records were trimmed meanwhile.
         """
-        deadline, nodes = self._clock.monotonic() + CALL_SECONDS, self._holding()
+        deadline, nodes = self._clock.monotonic() + CALL_SECONDS, self._list_holders()
         answers: dict[NodeId, A] = {}
         failures: dict[NodeId, DwError] = {}
 
@@ -102,41 +102,41 @@ class Replicas:
         )
         if len(answers) > 1 and len(set(map(gist, answers.values()))) == 1:
             return answers[pair[0]]
-        for node in (*(one for one in pair[1:] if brief and one in answers), *nodes):
+        for node in (*(second for second in pair[1:] if brief and second in answers), *nodes):
             answers.pop(node, None)
             await ask(node, question)
-            if node in answers and sum(gist(one) == gist(answers[node]) for one in answers.values()) > 1:
-                await self._mind(failures, differ=len(set(map(gist, answers.values()))) > 1)
+            if node in answers and sum(gist(answer) == gist(answers[node]) for answer in answers.values()) > 1:
+                await self._report_if_corrupt(failures, differ=len(set(map(gist, answers.values()))) > 1)
                 return answers[node]
-        await self._mind(failures, differ=len(answers) > 1)
+        await self._report_if_corrupt(failures, differ=len(answers) > 1)
         if len(answers) > 1:
             raise broken("no two replicas return the same result")
         if not answers:
-            raise _failure(failures)
+            raise _choose_error(failures)
         return next(iter(answers.values()))
 
     async def propose(self, command: TrailCommand) -> Receipt:
-        """Later answers include the command."""
+        """Commits a command, and ensures that later reads include it."""
         receipt = await self._meta.trail(command, deadline=self._clock.monotonic() + CALL_SECONDS)
         self._index = max(self._index, receipt.index)
         return receipt
 
     async def doubt(self, why: str) -> None:
-        """Has the replicas scanned and compared."""
+        """Reports suspected corruption, and requests that the replicas be scanned and compared."""
         metrics.CHAIN_BREAKS.add()
         if self._clock.monotonic() - self._suspected_at < SUSPECT_SECONDS:
             return
         self._suspected_at = self._clock.monotonic()
         _log.error("an audit log replica is corrupt", why=why)
         # A node that does not answer scans by itself when it starts.
-        await fan_out({self._node, *self._holding()}, lambda node: self._suspect(node, why))
+        await fan_out({self._node, *self._list_holders()}, lambda node: self._suspect(node, why))
 
-    async def _nearest(self, *, fresh: bool) -> tuple[NodeId, TrailHead]:
+    async def _read_nearest_head(self, *, fresh: bool) -> tuple[NodeId, TrailHead]:
         if not self._meta.has_trail():
             raise unavailable(exists=False)
         floor, deadline = self._index, self._clock.monotonic() + CALL_SECONDS
         failures: dict[NodeId, DwError] = {}
-        for node in self._anybody():
+        for node in self._list_candidates():
             try:
                 head = await self._ask(node, GetTrailHead(index_min=None if fresh else floor), deadline)
             except DwError as error:
@@ -147,13 +147,15 @@ class Replicas:
             # An index below the floor is the group's newest, after the recovery of a lost quorum.
             self._index = head.index if head.index < floor else max(self._index, head.index)
             self._holders = head.holders
-            await self._mind(failures)
+            await self._report_if_corrupt(failures)
             return node, head
-        await self._mind(failures)
-        raise _failure(failures)
+        await self._report_if_corrupt(failures)
+        raise _choose_error(failures)
 
-    async def _mind(self, failures: dict[NodeId, DwError], *, differ: bool = False) -> None:
-        wrong = [f"on node {hex_id(node)}, {one.message}" for node, one in failures.items() if isinstance(one, Corrupt)]
+    async def _report_if_corrupt(self, failures: dict[NodeId, DwError], *, differ: bool = False) -> None:
+        wrong = [
+            f"on node {hex_id(node)}, {error.message}" for node, error in failures.items() if isinstance(error, Corrupt)
+        ]
         if wrong or differ:
             await self.doubt(wrong[0] if wrong else "replicas returned different results")
 
@@ -163,7 +165,7 @@ class Replicas:
             return await self._local.answer(AUDIT_GROUP, question, deadline=until)
         return await self._peers.answer(node, AUDIT_GROUP, question, deadline=until)
 
-    def _holding(self) -> Iterator[NodeId]:
+    def _list_holders(self) -> Iterator[NodeId]:
         """Yields the nodes that are known to have the rows, and are not down. This one comes first."""
         if self._local.holds(AUDIT_GROUP):
             yield self._node
@@ -172,8 +174,8 @@ class Replicas:
             if node != self._node and (row := topology.node(node)) is not None and row.liveness is Liveness.UP:
                 yield node
 
-    def _anybody(self) -> Iterator[NodeId]:
-        known = list(self._holding())
+    def _list_candidates(self) -> Iterator[NodeId]:
+        known = list(self._list_holders())
         yield from known
         rows = self._meta.view.topology().nodes
         yield from (row.node for row in rows if row.liveness is Liveness.UP and row.node not in known)
@@ -184,7 +186,7 @@ def broken(why: str) -> Corrupt:
     return Corrupt("audit.chain_broken", f"the audit log cannot be trusted: {why}", hint=hint)
 
 
-def _failure(failures: dict[NodeId, DwError]) -> DwError:
+def _choose_error(failures: dict[NodeId, DwError]) -> DwError:
     for error in failures.values():
         if isinstance(error, NotFound):
             return error

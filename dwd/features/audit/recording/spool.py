@@ -1,10 +1,10 @@
-"""Keeps batches on this node's disk while the trail does not take them. Every method blocks.
+"""Stores batches on this node's disk until the audit log accepts them. Every method blocks.
 
     audit/STREAM.NUMBER    u32 CRC-32C of the next three | u8 format = 1 | u32 count | u64 since_ms
                            | u32 CRC-32C of the rest | the acts, as in a chunk              numbers are big-endian
     audit/running          empty; it is there from the daemon's start until it has stopped in order
 
-The head has a checksum of its own, so that a damaged file can still say how many acts it had.
+The head has a checksum of its own, so that a damaged file can still say how many events it had.
 """
 
 from __future__ import annotations
@@ -32,15 +32,15 @@ _HEAD_END = _CRC_BYTES + _HEAD.size
 
 
 class Spool:
-    """Every method raises what `Files` raises."""
+    """The spool directory, with one file per batch. Every method raises whatever `Files` raises."""
 
     def __init__(self, files: Files, directory: Path) -> None:
         self._files, self._directory = files, SpoolDirectory(files, directory)
 
     def found(self, now_ms: int) -> list[Batch]:
-        """Returns the batches on disk without their acts, in the order in which they have to be sent."""
+        """Returns the batches on disk without their events, in the order in which they have to be sent."""
         names = self._directory.recover(_NAME, keep=_RUNNING)
-        batches = [self._described(int(name[1], 16), int(name[2]), now_ms) for name in names]
+        batches = [self._read_header(int(name[1], 16), int(name[2]), now_ms) for name in names]
         began: dict[int, int] = {}
         for batch in batches:
             began.setdefault(batch.stream, batch.since_ms)
@@ -59,33 +59,33 @@ class Spool:
         self._files.sync_directory(self._directory.path)
 
     def write(self, batch: Batch, acts: Sequence[bytes]) -> None:
-        content = _checked(_HEAD.pack(FORMAT, len(acts), batch.since_ms)) + _checked(join_events(acts))
-        self._directory.write(_name(batch), content)
+        content = _add_checksum(_HEAD.pack(FORMAT, len(acts), batch.since_ms)) + _add_checksum(join_events(acts))
+        self._directory.write(_make_file_name(batch), content)
 
     def read(self, batch: Batch) -> list[bytes]:
-        """Raises Corrupt for a file that is damaged or gone."""
-        content = self._directory.read(_name(batch))[_HEAD_END:]
-        if content != _checked(content[_CRC_BYTES:]):
-            raise Corrupt("audit.spool_damaged", f"{self._directory.path / _name(batch)} is corrupt")
+        """Returns a batch's events. Raises Corrupt if its file is damaged or missing."""
+        content = self._directory.read(_make_file_name(batch))[_HEAD_END:]
+        if content != _add_checksum(content[_CRC_BYTES:]):
+            raise Corrupt("audit.spool_damaged", f"{self._directory.path / _make_file_name(batch)} is corrupt")
         return split_events(content[_CRC_BYTES:])
 
     def remove(self, batch: Batch) -> None:
-        self._directory.remove(_name(batch))
+        self._directory.remove(_make_file_name(batch))
 
-    def _described(self, stream: int, number: int, now_ms: int) -> Batch:
+    def _read_header(self, stream: int, number: int, now_ms: int) -> Batch:
         batch = Batch(stream=stream, number=number, since_ms=now_ms, closed=True, saved=True)
-        head, path = b"", self._directory.path / _name(batch)
+        head, path = b"", self._directory.path / _make_file_name(batch)
         with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as file:
             batch.size = file.size()
             head = file.read_at(0, _HEAD_END)
-        if len(head) == _HEAD_END and head == _checked(head[_CRC_BYTES:]):
+        if len(head) == _HEAD_END and head == _add_checksum(head[_CRC_BYTES:]):
             _, batch.count, batch.since_ms = _HEAD.unpack_from(head, _CRC_BYTES)
         return batch
 
 
-def _name(batch: Batch) -> str:
+def _make_file_name(batch: Batch) -> str:
     return f"{batch.stream:016x}.{batch.number:012}"
 
 
-def _checked(content: bytes) -> bytes:
+def _add_checksum(content: bytes) -> bytes:
     return crc32c(content).to_bytes(_CRC_BYTES) + content

@@ -85,15 +85,15 @@ class Archive:
 
     def state(self) -> ArchiveState:
         """Returns the local copy of the state, without waking the control group."""
-        return next((kept.value for kept in self._records.known(self._meta.view)), ArchiveState())
+        return next((record.value for record in self._records.known(self._meta.view)), ArchiveState())
 
     async def current(self) -> ArchiveState:
         """Returns the state as it is now."""
-        kept = await self._records.find(_NAME)
-        return kept.value if kept else ArchiveState()
+        record = await self._records.find(_NAME)
+        return record.value if record else ArchiveState()
 
     def is_kept(self, entry: ObjectInfo) -> bool:
-        """Returns whether a hold of its own, or a class of the bucket, keeps the object beyond its retention."""
+        """Returns whether a legal hold or the bucket's data class keeps the object beyond its retention."""
         return entry.lock.hold or self._meta.view.classification(entry.bucket).keeps
 
     def years(self) -> int:
@@ -101,25 +101,25 @@ class Archive:
         return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
 
     async def open(self) -> Kept[ArchiveState]:
-        """Returns the state as it is now, with the retention in force and a bucket that can be written."""
-        kept = await self._records.find(_NAME)
-        old = kept.value if kept else ArchiveState()
+        """Creates the bucket if needed, applies the retention setting, and returns the current state."""
+        record = await self._records.find(_NAME)
+        old = record.value if record else ArchiveState()
         bucket = old.bucket or f"{BUCKET_PREFIX}{self._meta.random_id():016x}"
         new = replace(old, bucket=bucket, years=max(old.years, self.years()))
-        if kept is None or new != old:
-            kept = await self._change(kept, replace(new, relock_after="" if old.bucket else None))
+        if record is None or new != old:
+            record = await self._change(record, replace(new, relock_after="" if old.bucket else None))
         if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
-            await self._make(bucket)
-        return kept
+            await self._create_bucket(bucket)
+        return record
 
     async def note_sealed(self, before: ArchiveState, last: int) -> int:
         """Notes that a segment ends at this record. Returns the last archived record: another node may be ahead."""
 
-        def sealed(old: ArchiveState | None) -> ArchiveState:
+        def advance(old: ArchiveState | None) -> ArchiveState:
             old = old or ArchiveState()
             return replace(old, sealed=max(last, old.sealed)) if old.branches == before.branches else old
 
-        return (await self._records.update(_NAME, sealed)).sealed
+        return (await self._records.update(_NAME, advance)).sealed
 
     async def branch(self, kept: Kept[ArchiveState], first: int, recoveries: int) -> None:
         """Starts a new folder for the records from `first` on. Raises Conflict if the state has changed."""
@@ -129,27 +129,27 @@ class Archive:
 
     async def delete(self, entry: ObjectInfo, expired: int) -> None:
         """Deletes an object whose lock has ended, and with it the records up to `expired`. Raises Conflict."""
-        kept = await self.open()
-        if kept.value.hold or kept.value.relock_after is not None:
+        record = await self.open()
+        if record.value.hold or record.value.relock_after is not None:
             raise Conflict("audit.locks_changed", "the locks on the audit archive were changed concurrently")
-        await self._change(kept, replace(kept.value, expired=max(expired, kept.value.expired)))
+        await self._change(record, replace(record.value, expired=max(expired, record.value.expired)))
         await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
 
     async def set_hold(self, reason: str) -> ArchiveState:
         """Sets a legal hold on all present and future objects. An empty reason releases it. `relock` applies it."""
 
-        def held(old: ArchiveState | None) -> ArchiveState:
+        def apply_hold(old: ArchiveState | None) -> ArchiveState:
             old = old or ArchiveState()
             changes = bool(old.bucket) and bool(old.hold) != bool(reason)
             return replace(old, hold=reason, relock_after="" if changes else old.relock_after)
 
-        return await self._records.update(_NAME, held)
+        return await self._records.update(_NAME, apply_hold)
 
     async def put(self, state: ArchiveState, stem: str, suffix: str, content: bytes) -> ObjectInfo:
         """Stores a locked object under the key STEM.TAG.SUFFIX."""
         until = self._clock.unix_ms() + 1000 * years_seconds(state.years)
         lock = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until, hold=bool(state.hold))
-        key, body, headers = await self._key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
+        key, body, headers = await self._make_tagged_key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
         entry = await self._objects.put(TRANSFER, state.bucket, key, body, headers=headers, deadline=self._deadline())
         now = (await self.open()).value
         if (now.years, now.hold) != (state.years, state.hold):  # `relock` may have passed this key before it was there
@@ -164,10 +164,10 @@ class Archive:
         oldest: ObjectInfo | None = None
         while True:
             page = await self._objects.list_versions(TRANSFER, request, deadline=self._deadline())
-            for one in (version.object for version in page.versions if not version.marker):
-                if oldest is not None and oldest.key != one.key:
+            for entry in (version.object for version in page.versions if not version.marker):
+                if oldest is not None and oldest.key != entry.key:
                     yield oldest
-                oldest = one if await self._is_own(one.key) else None
+                oldest = entry if await self._is_own(entry.key) else None
             if not page.truncated:
                 break
             request = replace(request, after_key=page.next_key, after_version=page.next_version)
@@ -183,8 +183,8 @@ class Archive:
 
     async def relock(self, count: int) -> None:
         """Applies the current retention and legal hold to the next `count` objects."""
-        kept = await self.open()
-        state, after = kept.value, None
+        record = await self.open()
+        state, after = record.value, None
         if state.relock_after is None:
             return
         async with aclosing(self.entries(after=state.relock_after)) as entries:
@@ -193,7 +193,7 @@ class Archive:
                 if not (count := count - 1):
                     after = entry.key
                     break
-        await self._change(kept, replace(state, relock_after=after))
+        await self._change(record, replace(state, relock_after=after))
 
     async def _change(self, old: Kept[ArchiveState] | None, new: ArchiveState) -> Kept[ArchiveState]:
         """Replaces the state. Raises Conflict meta.record_changed after a concurrent write."""
@@ -213,7 +213,7 @@ class Archive:
             deadline=self._deadline(),
         )
 
-    async def _make(self, bucket: str) -> None:
+    async def _create_bucket(self, bucket: str) -> None:
         """Creates the bucket in idempotent steps. Its owner is a user of the same name, who cannot sign in."""
         objects, owner = self._objects, Caller(user=bucket, access_key="", admin=True)
         with suppress(AlreadyExists):
@@ -229,9 +229,11 @@ class Archive:
 
     async def _is_own(self, key: str) -> bool:
         tagged, _, suffix = key.rpartition(".")
-        return hmac.compare_digest(key.encode(), (await self._key(tagged.rpartition(".")[0], suffix)).encode())
+        return hmac.compare_digest(
+            key.encode(), (await self._make_tagged_key(tagged.rpartition(".")[0], suffix)).encode()
+        )
 
-    async def _key(self, stem: str, suffix: str) -> str:
+    async def _make_tagged_key(self, stem: str, suffix: str) -> str:
         self._tag_secret = self._tag_secret or self._reader.tag_secret()
         tag = hmac.digest(self._tag_secret, f"{stem}.{suffix}".encode(), "sha256").hex()[:_TAG_DIGITS]
         return f"{stem}.{tag}.{suffix}"

@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.audit")
 
 
 class Archiver:
-    """A worker on the leader of the audit group.
+    """The worker that archives and trims the audit log, on the audit group's leader.
 
     `needed_from` returns the oldest record that has to stay in the group, if any.
     """
@@ -69,7 +69,7 @@ class Archiver:
             await self._reconciler.step()
         elif await self._is_due(head, state.sealed):
             await self.seal(head.rooted)
-        elif root := await self._trimmable(head, state.sealed):
+        elif root := await self._find_trimmable_root(head, state.sealed):
             await self._require_sealed(root)
             await self._reader.trim(root.number)
         elif not (state.bucket and await self._expiry.step(head)):
@@ -85,7 +85,7 @@ class Archiver:
         records = await self._next_records(state.sealed + 1, through)
         first, last = records[0].sequence, records[-1].sequence
         key = await self._reader.public_key()
-        content = b"".join([piece.data async for piece in signed(self._history, _paged(records), first, last)])
+        content = b"".join([piece.data async for piece in signed(self._history, _yield_as_page(records), first, last)])
         if key != await self._reader.public_key():  # no one key would verify it
             return state.sealed
         segment = await segments.store(self._archive, state, records, content)
@@ -93,7 +93,9 @@ class Archiver:
         return await self._archive.note_sealed(state, last)
 
     def _stores_nothing(self) -> bool:
-        return self._view.topology_or_none() is None or bool((known := self._view.federation()) and known.own.witness)
+        return self._view.topology_or_none() is None or bool(
+            (federation := self._view.federation()) and federation.own.witness
+        )
 
     async def _is_due(self, head: Head, sealed: int) -> bool:
         """Returns whether a segment is due. Only records under a signed root are archived."""
@@ -114,7 +116,7 @@ class Archiver:
                         return records
         return records
 
-    async def _trimmable(self, head: Head, sealed: int) -> Root | None:
+    async def _find_trimmable_root(self, head: Head, sealed: int) -> Root | None:
         root = await self._reader.root_of(head.first) if head.first <= sealed else None
         if root is None or root.last > sealed:
             return None
@@ -136,7 +138,7 @@ class Archiver:
             )
 
 
-async def _paged(records: Sequence[Record]) -> Pages:
+async def _yield_as_page(records: Sequence[Record]) -> Pages:
     yield records
 
 
@@ -154,7 +156,7 @@ class Expiry:
         self._due_ms = 0
 
     async def step(self, head: Head) -> bool:
-        """Returns whether it has deleted a segment."""
+        """Deletes at most one expired segment, and returns whether it did."""
         if self._clock.unix_ms() < self._due_ms:
             return False
         self._due_ms = self._clock.unix_ms() + DAY_MS
@@ -224,10 +226,10 @@ class Reconciler:
 
     async def step(self) -> None:
         """Compares one segment with the log. Starts the new folder after the last segment or at a difference."""
-        recoveries, kept = self._recoveries(), await self._archive.open()
-        if kept.value.recoveries >= recoveries:
+        recoveries, record = self._recoveries(), await self._archive.open()
+        if record.value.recoveries >= recoveries:
             return
-        head, sealed = await self._history.reader.head(fresh=True), kept.value.sealed
+        head, sealed = await self._history.reader.head(fresh=True), record.value.sealed
         first = max(head.first, self._compared[1] + 1 if self._compared[0] == recoveries else 1)
         if first <= (last := min(sealed, head.last)):
             equal, whole = await self._compare(first, last)
@@ -236,8 +238,8 @@ class Reconciler:
                 self._compared = (recoveries, first - 1)
                 return
         if first <= sealed:
-            await self._tell(kept.value.bucket, first, sealed)
-        await self._archive.branch(kept, first, recoveries)
+            await self._record_loss(record.value.bucket, first, sealed)
+        await self._archive.branch(record, first, recoveries)
 
     async def _compare(self, first: int, last: int) -> tuple[int, bool]:
         """Returns how many records of a segment match the log, and whether all do."""
@@ -248,10 +250,10 @@ class Reconciler:
                 raise
             return 0, False
         hot = [record async for page in self._history.pages(first, sealed[-1].sequence) for record in page]
-        equal = len(list(takewhile(bool, (one.hash == other.hash for one, other in zip(sealed, hot, strict=True)))))
+        equal = len(list(takewhile(bool, (old.hash == new.hash for old, new in zip(sealed, hot, strict=True)))))
         return equal, equal == len(sealed)
 
-    async def _tell(self, bucket: str, first: int, last: int) -> None:
+    async def _record_loss(self, bucket: str, first: int, last: int) -> None:
         detail = (
             f"after a recovery, the audit log is missing archived records {first} to {last} and reuses their "
             "numbers; their segments are kept and can be verified offline"

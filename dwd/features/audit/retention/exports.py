@@ -51,19 +51,19 @@ async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> Asy
     JSON Lines filtered only by time omit no record between the first and the last, so that the chain can be verified.
     They may therefore include a few events from just outside the period.
     """
-    selection = _selection(query)
+    selection = _describe_filters(query)
     whole = form is Form.JSONL and not selection
     head, stale = await history.head()
-    first, last = await _span(history, query, head)
+    first, last = await _find_span(history, query, head)
     if whole and not stale and max(first, head.rooted + 1) <= last == head.last:
         with suppress(DwError):  # a log that cannot be written is still exported
             root = await history.reader.root_now()
             last = max(last, root.last) if root else last
-    pages = history.pages(first, last) if whole else _selected(history, query, first, last)
+    pages = history.pages(first, last) if whole else _select_pages(history, query, first, last)
     if form is Form.JSONL:
         pieces = signed(history, pages, first, last, selection)
     else:
-        pieces = _unsigned(pages, form, first, last)
+        pieces = _export_unsigned(pages, form, first, last)
     async with aclosing(pages), aclosing(pieces):
         async for piece in pieces:
             yield replace(piece, stale=stale)
@@ -82,33 +82,33 @@ async def signed(
         while root and root.last <= page[-1].sequence:
             due[root.last] = root
             root = await reader.root_of(root.last + 1)
-        piece = await _piece(_with_roots(page, due), page, first, last)
+        piece = await _build_piece(_interleave_roots(page, due), page, first, last)
         digest.update(piece.data)
         yield piece
     signature = await reader.sign(CLOSING_PREFIX + digest.digest())
     yield Piece(data=lines.closing_line(digest.digest(), signature).encode())
 
 
-def _with_roots(page: Sequence[Record], roots: dict[int, Root]) -> Iterator[str]:
+def _interleave_roots(page: Sequence[Record], roots: dict[int, Root]) -> Iterator[str]:
     for record in page:
         yield lines.record_line(record)
         if record.sequence in roots:
             yield lines.root_line(roots[record.sequence])
 
 
-async def _unsigned(pages: Pages, form: Form, first: int, last: int) -> AsyncGenerator[Piece, None]:
+async def _export_unsigned(pages: Pages, form: Form, first: int, last: int) -> AsyncGenerator[Piece, None]:
     yield Piece(data=lines.CSV_HEADER.encode() if form is Form.CSV else b"", total=last - first + 1)
     async for page in pages:
-        made = map(lines.csv_line, page) if form is Form.CSV else (cef_line(record) + "\n" for record in page)
-        yield await _piece(made, page, first, last)
+        text_lines = map(lines.csv_line, page) if form is Form.CSV else (cef_line(record) + "\n" for record in page)
+        yield await _build_piece(text_lines, page, first, last)
 
 
-async def _piece(made: Iterator[str], page: Sequence[Record], first: int, last: int) -> Piece:
-    data = "".join(await in_turns(collect(made, PIECE_RECORDS))).encode()
+async def _build_piece(text_lines: Iterator[str], page: Sequence[Record], first: int, last: int) -> Piece:
+    data = "".join(await in_turns(collect(text_lines, PIECE_RECORDS))).encode()
     return Piece(data=data, records=len(page), done=page[-1].sequence - first + 1, total=last - first + 1)
 
 
-async def _selected(history: FullLog, query: Query, cursor: int, last: int) -> Pages:
+async def _select_pages(history: FullLog, query: Query, cursor: int, last: int) -> Pages:
     while 0 < cursor <= last:
         page = await history.query(replace(query, newest_first=False), cursor=cursor)
         if records := [record for record in page.records if record.sequence <= last]:
@@ -116,32 +116,32 @@ async def _selected(history: FullLog, query: Query, cursor: int, last: int) -> P
         cursor = page.cursor
 
 
-async def _span(history: FullLog, query: Query, head: Head) -> tuple[int, int]:
+async def _find_span(history: FullLog, query: Query, head: Head) -> tuple[int, int]:
     """Returns the first and the last record of the query's period. The first is the greater if it has none."""
     period = Query(since_ms=query.since_ms, until_ms=query.until_ms)
     if not (query.since_ms or query.until_ms):
         return await history.first(), head.last
-    first = await _nearest(history, period)
+    first = await _find_first_match(history, period)
     if first is None or first > head.last:
         return head.last + 1, head.last
-    last = await _nearest(history, replace(period, newest_first=True)) if query.until_ms else None
+    last = await _find_first_match(history, replace(period, newest_first=True)) if query.until_ms else None
     return first, last or head.last
 
 
-async def _nearest(history: FullLog, query: Query) -> int | None:
+async def _find_first_match(history: FullLog, query: Query) -> int | None:
     page = await history.query(query, limit=1)
     while page.cursor and not page.records:
         page = await history.query(query, cursor=page.cursor, limit=1)
     return page.records[0].sequence if page.records else None
 
 
-def _selection(query: Query) -> str:
+def _describe_filters(query: Query) -> str:
     """Returns the query in words, or nothing if it only names a period."""
-    words = [f"{name}={_plain(text)}" for name in (*MATCHED, "target_prefix") if (text := getattr(query, name))]
+    words = [f"{name}={_quote_unusual(text)}" for name in (*MATCHED, "target_prefix") if (text := getattr(query, name))]
     times = (("since", query.since_ms), ("until", query.until_ms))
     return " ".join(words and [*words, *(f"{name}={format_instant(ms)}" for name, ms in times if ms)])
 
 
-def _plain(text: str) -> str:
+def _quote_unusual(text: str) -> str:
     """Quotes unusual text. Otherwise an empty selection for "ann " would seem to prove that ann did nothing."""
     return text if re.fullmatch(r"[\w./:@-]+", text, re.ASCII) else ascii(text)

@@ -52,7 +52,7 @@ class FullLog:
         unexplained = first > 1 and first - 1 > (await self._archive.current()).expired
         root = await self.reader.root_of(first - 1) if unexplained else None
         if root and stamp_ms(root.stamp) + 1000 * years_seconds(self._archive.years()) > self._clock.unix_ms():
-            raise _missing(first - 1)
+            raise _make_missing_error(first - 1)
         return first
 
     async def pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record], None]:
@@ -70,28 +70,28 @@ class FullLog:
             first = page[-1].sequence + 1
 
     async def sealed(self, first: int, last: int) -> list[Record]:
-        """Returns the records from `first` on that its segment holds, but none after `last`."""
-        async with aclosing(self._segments(first, first)) as segments:
+        """Returns archived records from `first` to `last`, or to the end of the segment that contains `first`."""
+        async with aclosing(self._list_segments(first, first)) as segments:
             return await self._open(await anext(segments), first, last)
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = PAGE_RECORDS) -> Page:
         """Runs a query as `AuditReader.query` does."""
-        found: list[Record] = []
+        records: list[Record] = []
         deadline = self._clock.monotonic() + SEARCH_SECONDS
         while True:
-            page = await self._step(query, cursor, limit - len(found))
-            found += page.records
+            page = await self._query_page(query, cursor, limit - len(records))
+            records += page.records
             cursor = page.cursor
-            if not cursor or len(found) >= limit or self._clock.monotonic() > deadline:
-                return Page(records=tuple(found), cursor=cursor)
+            if not cursor or len(records) >= limit or self._clock.monotonic() > deadline:
+                return Page(records=tuple(records), cursor=cursor)
 
-    async def _step(self, query: Query, cursor: int, limit: int) -> Page:
+    async def _query_page(self, query: Query, cursor: int, limit: int) -> Page:
         hot = (await self.reader.head()).first
         if hot > 1 and (0 < cursor < hot or not (cursor or query.newest_first)):
             return await self._search_sealed(query, cursor, hot - 1, limit)
         page = await self.reader.query(query, cursor=cursor, limit=limit)
         if (await self.reader.head()).first != hot:  # records were trimmed meanwhile, and the page may lack them
-            return await self._step(query, cursor, limit)
+            return await self._query_page(query, cursor, limit)
         return replace(page, cursor=page.cursor or hot - 1) if query.newest_first else page
 
     async def _search_sealed(self, query: Query, cursor: int, trimmed: int, limit: int) -> Page:
@@ -102,25 +102,27 @@ class FullLog:
         else:
             first = max(oldest, cursor)
             last = min(trimmed, first + WINDOW_RECORDS)
-        fitting = [segment async for segment in self._segments(first, last) if segment.may_answer(query)]
-        found: list[Record] = []
+        fitting = [segment async for segment in self._list_segments(first, last) if segment.may_answer(query)]
+        matches: list[Record] = []
         if fitting:
             segment = fitting[-1] if query.newest_first else fitting[0]
             first, last = max(first, segment.first), min(last, segment.last)
-            judged = ((one, query.selects(one.act)) for one in await self._open(segment, first, last))
-            found = [one for one, selected in await in_turns(collect(judged, PIECE_RECORDS)) if selected]
+            tested = ((record, query.selects(record.act)) for record in await self._open(segment, first, last))
+            matches = [record for record, selected in await in_turns(collect(tested, PIECE_RECORDS)) if selected]
         if query.newest_first:
-            found.reverse()
+            matches.reverse()
         following = (first - 1 if first > oldest else 0) if query.newest_first else last + 1
-        return Page(records=tuple(found[:limit]), cursor=found[limit].sequence if len(found) > limit else following)
+        return Page(
+            records=tuple(matches[:limit]), cursor=matches[limit].sequence if len(matches) > limit else following
+        )
 
-    async def _segments(self, first: int, last: int) -> AsyncGenerator[Segment, None]:
+    async def _list_segments(self, first: int, last: int) -> AsyncGenerator[Segment, None]:
         """Yields segments that together hold all these records."""
         async with aclosing(listed(self._archive, first)) as segments:
             while first <= last:
                 segment = await anext(segments, None)
                 if segment is None or segment.first > first:
-                    raise _missing(first)
+                    raise _make_missing_error(first)
                 yield segment
                 first = segment.last + 1
 
@@ -129,7 +131,7 @@ class FullLog:
         return records[first - segment.first : min(last, segment.last) - segment.first + 1]
 
 
-def _missing(sequence: int) -> Corrupt:
+def _make_missing_error(sequence: int) -> Corrupt:
     return Corrupt(
         "audit.segment_missing",
         f"no archived segment contains record {sequence}",

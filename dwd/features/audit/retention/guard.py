@@ -14,14 +14,14 @@ from dwd.net.middleware.request import Effect, Request
 
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
 _JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})
-"""Jobs of other kinds keep a bucket sound, and operators need them to remove a node."""
+"""Other job kinds only maintain a bucket, and operators need them to remove a node."""
 
 
 def guard_audit_archive(view: ControlView, request: Request) -> None:
     """Protects the audit archive bucket as a middleware check. Raises PermissionDenied audit.sealed."""
     if request.message is None and not request.bucket.startswith(BUCKET_PREFIX):
         return
-    if not any(is_audit_archive(view, name) for name in _reached(request)):
+    if not any(is_audit_archive(view, name) for name in _list_accessed_buckets(request)):
         return
     if request.action == "PutObjectLegalHold":
         message = "the legal hold on the audit archive cannot be changed for individual objects"
@@ -31,7 +31,7 @@ def guard_audit_archive(view: ControlView, request: Request) -> None:
         raise PermissionDenied("audit.sealed", message, hint="as an auditor, use `dwctl audit export`")
 
 
-def _reached(request: Request) -> list[str]:
+def _list_accessed_buckets(request: Request) -> list[str]:
     """Returns the buckets whose contents or rules the request would reach."""
     action, access = request.action, METHODS.get(PREFIX + request.action)
     if action == _START_JOB:

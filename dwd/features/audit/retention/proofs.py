@@ -20,22 +20,22 @@ from dwd.runtime.turns import in_turns
 
 
 async def prove(history: FullLog, sequence: int) -> bytes:
-    """Returns the proof as the verifier reads it. A record that is under no root yet has one signed first.
+    """Returns a Merkle inclusion proof in the verifier's format. If no root covers the record, one is signed first.
 
     Raises NotFound audit.no_such_record, and what `FullLog` raises.
     """
-    root = await _root_of(history, sequence)
+    root = await _ensure_root(history, sequence)
     runs = siblings(sequence - root.first, root.last - root.first + 1)
     trees = {range(root.first + run.start, root.first + run.stop): Tree() for run in runs}
-    own: list[Record] = []
+    matches: list[Record] = []
     async with aclosing(history.pages(root.first, root.last)) as pages:
         async for page in pages:
-            own += (record for record in page if record.sequence == sequence)
-            await in_turns(_grow(trees.items(), page))
-    return proof_lines(own[0], (tree.root() for tree in trees.values()), root).encode()
+            matches += (record for record in page if record.sequence == sequence)
+            await in_turns(_add_to_trees(trees.items(), page))
+    return proof_lines(matches[0], (tree.root() for tree in trees.values()), root).encode()
 
 
-async def _root_of(history: FullLog, sequence: int) -> Root:
+async def _ensure_root(history: FullLog, sequence: int) -> Root:
     reader = history.reader
     root = await reader.root_of(sequence)
     if root is None and 1 <= sequence <= (await reader.head(fresh=True)).last:
@@ -46,7 +46,7 @@ async def _root_of(history: FullLog, sequence: int) -> Root:
     return root
 
 
-def _grow(trees: Iterable[tuple[range, Tree]], page: Sequence[Record]) -> Work[None]:
+def _add_to_trees(trees: Iterable[tuple[range, Tree]], page: Sequence[Record]) -> Work[None]:
     first = page[0].sequence
     for run, tree in trees:
         for record in page[max(0, run.start - first) : max(0, run.stop - first)]:

@@ -1,8 +1,8 @@
-"""A segment is a run of records in the vault. Its content is an export, so the offline verifier reads it as it is.
+"""Stores and reads segments: archived ranges of records. Each is an export, so the offline verifier can read it.
 
     segments/LAST-FIRST-EARLIEST-LATEST.TAG.jsonl
 
-The key names the last and the first sequence number, and the earliest and the latest time of an act in Unix ms. So the
+The key names the last and the first sequence number, and the earliest and the latest time of an event in Unix ms. The
 listing of the bucket is the index: the first key behind a sequence number is that of its segment. After a
 recovery the folder is `segments-NAME`, and each folder counts up to the record at which a later one begins.
 """
@@ -31,12 +31,12 @@ from dwd.runtime.turns import in_turns
 
 SEGMENT_RECORDS_MAX = 4_096
 SEGMENT_BYTES_MAX = MIB
-"""A segment ends with the record by which its acts reach this size."""
+"""A segment ends with the record that brings its events to this size."""
 KEY_OVERLAP_MS = HOUR_MS
-"""A segment that was being written during a rotation is stored at most so much later."""
+"""How long after a key rotation a segment signed with the old key may still be stored."""
 PIECE_BYTES = 128 * KIB
 PIECE_RECORDS = 250
-"""So much is worked on in one turn of the event loop."""
+"""How many bytes or records are processed in one turn of the event loop."""
 
 
 @frozen
@@ -61,11 +61,13 @@ class Folder:
 
 
 def folders(state: ArchiveState) -> list[Folder]:
-    """Returns the oldest first."""
-    starts = [("segments/", 1), *((f"segments-{one.name}/", one.first) for one in state.branches)]
+    """Returns the archive's folders, oldest first."""
+    starts = [("segments/", 1), *((f"segments-{branch.name}/", branch.first) for branch in state.branches)]
     return [
-        Folder(prefix=prefix, first=first, last=min((later - 1 for _, later in starts[at + 1 :]), default=INTEGER_MAX))
-        for at, (prefix, first) in enumerate(starts)
+        Folder(
+            prefix=prefix, first=first, last=min((later - 1 for _, later in starts[index + 1 :]), default=INTEGER_MAX)
+        )
+        for index, (prefix, first) in enumerate(starts)
     ]
 
 
@@ -74,7 +76,7 @@ async def store(archive: Archive, state: ArchiveState, records: Sequence[Record]
     times = await in_turns(collect((split_event(record.body)[0] for record in records), PIECE_RECORDS))
     prefix = folders(state)[-1].prefix
     stem = f"{prefix}{numbered(records[-1].sequence)}-{records[0].sequence}-{min(times)}-{max(times)}"
-    return _segment(await archive.put(state, stem, "jsonl", content))
+    return _parse_segment(await archive.put(state, stem, "jsonl", content))
 
 
 async def listed(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
@@ -86,7 +88,7 @@ async def listed(archive: Archive, sequence: int) -> AsyncGenerator[Segment, Non
             continue
         async with aclosing(archive.entries(folder.prefix, after=folder.prefix + numbered(sequence))) as entries:
             async for entry in entries:
-                if (segment := _segment(entry)).first <= folder.last:
+                if (segment := _parse_segment(entry)).first <= folder.last:
                     yield replace(segment, last=min(segment.last, folder.last))
                 if segment.last >= folder.last:
                     break
@@ -95,20 +97,20 @@ async def listed(archive: Archive, sequence: int) -> AsyncGenerator[Segment, Non
 async def oldest_in(archive: Archive, folder: Folder) -> Segment | None:
     async with aclosing(archive.entries(folder.prefix)) as entries:
         entry = await anext(entries, None)
-    return _segment(entry) if entry else None
+    return _parse_segment(entry) if entry else None
 
 
 async def records_of(archive: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
-    """Reads a segment and verifies it. A former key counts only for what was stored in its time.
+    """Reads and verifies a segment. A retired key is accepted only for segments stored while it was in use.
 
     Raises Corrupt audit.segment_broken.
     """
     content, stored_ms = await archive.read(segment.entry), segment.entry.modified_unix_ms
-    former = (one.public for one in reader.former_keys() if stored_ms <= one.retired_ms + KEY_OVERLAP_MS)
+    former = (retired.public for retired in reader.former_keys() if stored_ms <= retired.retired_ms + KEY_OVERLAP_MS)
     faults: list[Broken] = []
     for key in (*former, await reader.public_key()):
         try:
-            return await in_turns(_verified(content, key))
+            return await in_turns(_verify_content(content, key))
         except Broken as broken:
             faults.append(broken)
             if broken.fault is not Fault.SIGNATURE_INVALID:
@@ -120,18 +122,18 @@ async def records_of(archive: Archive, segment: Segment, reader: AuditReader) ->
     )
 
 
-def _verified(content: bytes, key: bytes) -> Work[list[Record]]:
-    kept: list[tuple[bytes, bytes]] = []
-    verifier, records = Verifier(key, kept=kept), list[Record]()
-    for at in range(0, len(content), PIECE_BYTES):
-        verifier.feed(content[at : at + PIECE_BYTES])
-        records += starmap(decode_record, kept)
-        kept.clear()
+def _verify_content(content: bytes, key: bytes) -> Work[list[Record]]:
+    raw_records: list[tuple[bytes, bytes]] = []
+    verifier, records = Verifier(key, kept=raw_records), list[Record]()
+    for offset in range(0, len(content), PIECE_BYTES):
+        verifier.feed(content[offset : offset + PIECE_BYTES])
+        records += starmap(decode_record, raw_records)
+        raw_records.clear()
         yield
     verifier.finish()
     return records
 
 
-def _segment(entry: ObjectInfo) -> Segment:
+def _parse_segment(entry: ObjectInfo) -> Segment:
     last, first, earliest, latest = map(int, entry.key.partition("/")[2].partition(".")[0].split("-"))
     return Segment(first=first, last=last, earliest_ms=earliest, latest_ms=latest, entry=entry)

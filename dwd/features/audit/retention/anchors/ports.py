@@ -1,4 +1,4 @@
-"""What every kind of anchor does, and what control keeps of one."""
+"""Defines the interface of anchors, which attest audit log roots externally, and their stored records."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class AnchorRow:
     place: str
     """The name of a region, REMOTE/BUCKET[/PREFIX], or the URL of a time-stamping authority."""
     authority: bytes = b""
-    """The certificates (PEM) that time stamps must lead to."""
+    """The certificates (PEM) that time stamps must chain to."""
     added_ms: int = 0
     anchored: int = 0
     """The number of the newest root that the anchor took."""
@@ -36,17 +36,17 @@ class AnchorRow:
     error: str = ""
     """Why the last try failed."""
     restarts: int = 0
-    """The anchor takes the roots of the trail that began with this restart, apart from those of earlier ones."""
+    """The audit log's restart count. The anchor stores each restart's roots separately."""
     years: int = YEARS_MIN
-    """The roots on a remote are locked for so long, once `relock_at` is None."""
+    """The lock period of the roots on a remote. It applies to all of them once `relock_at` is None."""
     relock_at: Position | None = None
 
 
 class Anchor(Protocol):
-    """Each root names the one before. So an anchor that holds a root vouches for all earlier ones."""
+    """An external witness of signed roots. Roots are hash-chained, so each one attests all earlier ones."""
 
     async def deposit(self, root: Root) -> None:
-        """Has the anchor hold the root. It may be repeated. Raises DwError."""
+        """Stores the root with the anchor. It is idempotent. Raises DwError."""
         ...
 
     def held(self) -> AsyncGenerator[tuple[int, bytes], None]:

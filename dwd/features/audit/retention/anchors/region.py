@@ -34,7 +34,7 @@ class AnchoredRoot:
 
 @frozen
 class AnchorRoots(Ask[AnchoredRoot]):
-    """Offers consecutive roots, as JSON. Without any it only asks."""
+    """Submits consecutive roots as JSON. Without any, it only queries the stored root."""
 
     roots: tuple[bytes, ...] = ()
     restarts: int = 0
@@ -56,8 +56,8 @@ class RegionAnchor:
         while held.number < root.number:
             count = min(ROOTS_A_REQUEST, root.number - held.number)
             held = await self._offer(await self.reader.roots(held.number + 1, count) if held.number else (root,))
-        if [own.digest for own in await self.reader.roots(held.number, 1)] != [held.digest]:
-            raise _forked(held.number)
+        if [local.digest for local in await self.reader.roots(held.number, 1)] != [held.digest]:
+            raise _make_fork_error(held.number)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
         if (held := await self._offer(())).number:
@@ -65,7 +65,7 @@ class RegionAnchor:
 
     async def _offer(self, roots: tuple[Root, ...]) -> AnchoredRoot:
         federation = self.view.federation()
-        region = next((one for one in federation.others() if one.name == self.name), None) if federation else None
+        region = next((peer for peer in federation.others() if peer.name == self.name), None) if federation else None
         if region is None:
             message = f"no other region is named {self.name[:64]!r}"
             raise InvalidArgument("audit.anchor_place", message, hint="see `dwctl region list`")
@@ -80,25 +80,25 @@ def hold_roots_of_others(links: Links, meta: MetaClient, clock: Clock) -> None:
     async def answer(asker: Region, request: AnchorRoots) -> AnchoredRoot:
         name = log_name(asker.cluster, request.restarts)
         if request.roots:
-            offered = [from_json(Root, one) for one in request.roots[:ROOTS_A_REQUEST]]
-            return await records.update(name, lambda held: _extended(held or AnchoredRoot(), offered))
-        kept = await records.find(name)
-        return kept.value if kept else AnchoredRoot()
+            offered = [from_json(Root, encoded) for encoded in request.roots[:ROOTS_A_REQUEST]]
+            return await records.update(name, lambda held: _extend_chain(held or AnchoredRoot(), offered))
+        record = await records.find(name)
+        return record.value if record else AnchoredRoot()
 
     links.serve(AnchorRoots, answer)
 
 
-def _extended(held: AnchoredRoot, offered: list[Root]) -> AnchoredRoot:
+def _extend_chain(held: AnchoredRoot, offered: list[Root]) -> AnchoredRoot:
     for root in offered:
         if root.number <= held.number:
             continue
         if held.number and (root.number, root.previous) != (held.number + 1, held.digest):
-            raise _forked(held.number)
+            raise _make_fork_error(held.number)
         held = AnchoredRoot(number=root.number, digest=root.digest)
     return held
 
 
-def _forked(number: int) -> Conflict:
+def _make_fork_error(number: int) -> Conflict:
     return Conflict(
         "audit.forked",
         f"the audit log does not extend root {number}, which the other region stores",

@@ -41,7 +41,7 @@ AUTHORITY_BYTES_MAX = 16 * KIB
 
 
 class Anchors:
-    """A worker on the leader of the audit group. `opened` returns the anchor for a name and a row."""
+    """Manages the anchors, as a worker on the audit group's leader. `opened` builds an anchor from its row."""
 
     name = "audit.anchor"
     idle_seconds = 30.0
@@ -63,18 +63,18 @@ class Anchors:
 
     async def rows(self) -> list[Kept[AnchorRow]]:
         """Returns the current anchors from the control group."""
-        return [self._of_this_log(kept) async for kept in self._records.each()]
+        return [self._reset_if_restarted(record) async for record in self._records.each()]
 
     def known(self) -> tuple[Kept[AnchorRow], ...]:
         """Returns the anchors from the local copy of the control state."""
-        return tuple(map(self._of_this_log, self._records.known(self._view)))
+        return tuple(map(self._reset_if_restarted, self._records.known(self._view)))
 
     async def add(self, name: str, row: AnchorRow) -> AnchorRow:
         """Adds the anchor once it has accepted a root. Raises InvalidArgument, AlreadyExists, or its own errors."""
         ANCHOR_NAME.check(name)
         if len(row.place) > PLACE_CHARACTERS_MAX or len(row.authority) > AUTHORITY_BYTES_MAX:
             raise InvalidArgument("audit.anchor_place", "the anchor's location or certificates are too long")
-        names = [kept.name for kept in await self.rows()]
+        names = [record.name for record in await self.rows()]
         if name in names:
             raise AlreadyExists("audit.anchor_exists", f"anchor {name} already exists", hint="choose another name")
         if len(names) >= ANCHORS_MAX:
@@ -112,17 +112,17 @@ class Anchors:
 
     async def work(self) -> Progress:
         anchors = self.known() if self._reader.leads() else ()
-        self._waiting_since_ms = {kept.name: await self._waiting_since(kept.value) for kept in anchors}
-        if late := [kept for kept in anchors if self._waiting_since_ms[kept.name] is not None]:
+        self._waiting_since_ms = {record.name: await self._find_lag_start(record.value) for record in anchors}
+        if late := [record for record in anchors if self._waiting_since_ms[record.name] is not None]:
             (root,) = await self._reader.roots((await self._reader.head()).roots, 1)
-            await asyncio.gather(*(self._catch_up(kept, root) for kept in late))
-        remotes = (kept for kept in anchors if kept.value.kind is AnchorKind.REMOTE and kept not in late)
+            await asyncio.gather(*(self._catch_up(record, root) for record in late))
+        remotes = (record for record in anchors if record.value.kind is AnchorKind.REMOTE and record not in late)
         await asyncio.gather(*map(self._relock, remotes))
         return Progress.IDLE
 
-    async def _relock(self, kept: Kept[AnchorRow]) -> None:
+    async def _relock(self, record: Kept[AnchorRow]) -> None:
         """Applies a longer retention to the roots on a remote, for at most CALL_SECONDS."""
-        row, anchor = kept.value, self._opened(kept.name, kept.value)
+        row, anchor = record.value, self._opened(record.name, record.value)
         if (years := self._years()) > row.years:
             row = replace(row, years=years, relock_at=())
         begun, failure = row.relock_at, f"the locks on its roots have not been extended to {row.years} years yet"
@@ -136,32 +136,32 @@ class Anchors:
             raise
         except DwError as error:
             row = replace(row, error=f"{failure}: {error.message}")
-        await self._save(kept, row)
+        await self._save(record, row)
 
-    def _of_this_log(self, kept: Kept[AnchorRow]) -> Kept[AnchorRow]:
+    def _reset_if_restarted(self, record: Kept[AnchorRow]) -> Kept[AnchorRow]:
         """Returns the row for the current audit log. After a restart the anchor has none of its roots yet."""
-        if (restarts := self._restart.count()) <= kept.value.restarts:
-            return kept
-        return replace(kept, value=replace(kept.value, anchored=0, anchored_ms=0, restarts=restarts))
+        if (restarts := self._restart.count()) <= record.value.restarts:
+            return record
+        return replace(record, value=replace(record.value, anchored=0, anchored_ms=0, restarts=restarts))
 
-    async def _waiting_since(self, row: AnchorRow) -> int | None:
+    async def _find_lag_start(self, row: AnchorRow) -> int | None:
         lacking = await self._reader.roots(row.anchored + 1, 1)
         return max(stamp_ms(lacking[0].stamp), row.added_ms) if lacking else None
 
-    async def _catch_up(self, kept: Kept[AnchorRow], root: Root) -> None:
+    async def _catch_up(self, record: Kept[AnchorRow], root: Root) -> None:
         try:
-            row = await self._deposit(kept.name, kept.value, root)
-            self._waiting_since_ms[kept.name] = None
+            row = await self._deposit(record.name, record.value, root)
+            self._waiting_since_ms[record.name] = None
         except InvariantViolation:
             raise
         except DwError as error:
-            row = replace(kept.value, error=error.message)
-        await self._save(kept, row)
+            row = replace(record.value, error=error.message)
+        await self._save(record, row)
 
-    async def _save(self, kept: Kept[AnchorRow], row: AnchorRow) -> None:
-        if row != kept.value:
+    async def _save(self, record: Kept[AnchorRow], row: AnchorRow) -> None:
+        if row != record.value:
             with suppress(Conflict):  # it was removed meanwhile
-                await self._records.put(kept.name, row, expected=kept.revision)
+                await self._records.put(record.name, row, expected=record.revision)
 
     async def _deposit(self, name: str, row: AnchorRow, root: Root) -> AnchorRow:
         try:

@@ -54,13 +54,15 @@ class RemoteAnchor:
         """Extends the locks of a page of roots, also of trails before a restart. Returns the next position, if any."""
         bucket, folder = await replace(self, restarts=0)._open()  # noqa: SLF001 - of the same class
         versions, position = await bucket.versions(folder.removesuffix("/"), position, RELOCK_PAGE)
-        for one in versions:
+        for item in versions:
             try:
-                read_anchor(one.key)
+                read_anchor(item.key)
             except ValueError:
                 continue
-            until = one.modified_unix_ms + 1000 * years_seconds(years) if one.modified_unix_ms else self.locked_until()
-            await bucket.retain(one.key, until, version=one.version)
+            until = (
+                item.modified_unix_ms + 1000 * years_seconds(years) if item.modified_unix_ms else self.locked_until()
+            )
+            await bucket.retain(item.key, until, version=item.version)
         return position or None
 
     async def _open(self) -> tuple[HttpBucket, str]:

@@ -1,4 +1,4 @@
-"""Has a time-stamping authority sign the digests of roots. It keeps nothing, so its answers are kept in the vault.
+"""Gets root digests signed by a time-stamping authority, and stores its responses in the audit archive.
 
 Source: RFC 3161, sections 2.4 and 3.4.
 """
@@ -28,7 +28,7 @@ REACH = EgressPolicy(networks=PRIVATE)
 
 @frozen
 class TimestampAnchor:
-    """Implements `Anchor`. `folder` is its place in the vault."""
+    """Implements `Anchor`. `folder` is its prefix in the audit archive."""
 
     url: str
     authority: bytes
@@ -37,14 +37,14 @@ class TimestampAnchor:
 
     async def deposit(self, root: Root) -> None:
         _check_url(self.url)
-        trusted = _certificates(self.authority)
-        request, nonce = await asyncio.to_thread(_request, root)
+        trusted = _parse_certificates(self.authority)
+        request, nonce = await asyncio.to_thread(_build_request, root)
         answer = await self._post(request)
         await asyncio.to_thread(_require_stamp, answer, root.digest, trusted, nonce)
         await self.archive.put((await self.archive.open()).value, self.folder + file_stem(root), "tsr", answer)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
-        trusted = _certificates(self.authority)
+        trusted = _parse_certificates(self.authority)
         async with aclosing(self.archive.entries(self.folder)) as entries:
             async for entry in entries:
                 number, digest = read_anchor(entry.key)
@@ -72,7 +72,7 @@ def _check_url(text: str) -> None:
     raise InvalidArgument("audit.anchor_place", "invalid timestamp authority URL", hint=hint)
 
 
-def _certificates(pem: bytes) -> list[x509.Certificate]:
+def _parse_certificates(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
@@ -82,7 +82,7 @@ def _certificates(pem: bytes) -> list[x509.Certificate]:
         ) from None
 
 
-def _request(root: Root) -> tuple[bytes, int | None]:
+def _build_request(root: Root) -> tuple[bytes, int | None]:
     from rfc3161_client import HashAlgorithm, TimestampRequestBuilder  # noqa: PLC0415
 
     request = TimestampRequestBuilder(root.message, HashAlgorithm.SHA256).build()

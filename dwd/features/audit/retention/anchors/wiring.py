@@ -24,7 +24,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
     def locked_until() -> int:
         return clock.unix_ms() + 1000 * years_seconds(archive.years())
 
-    def opened(name: str, row: AnchorRow) -> Anchor:
+    def open_anchor(name: str, row: AnchorRow) -> Anchor:
         match row.kind:
             case AnchorKind.REGION:
                 return RegionAnchor(
@@ -50,7 +50,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
             case _:
                 assert_never(row.kind)
 
-    return Anchors(meta=meta, reader=reader, clock=clock, opened=opened, years=archive.years)
+    return Anchors(meta=meta, reader=reader, clock=clock, opened=open_anchor, years=archive.years)
 
 
 def workers(context: FeatureContext) -> tuple[Anchors]:

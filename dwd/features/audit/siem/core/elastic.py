@@ -1,4 +1,4 @@
-"""The bulk API of Elasticsearch. A record's hash is its document's id, so a repeat is refused and does no harm.
+"""Builds Elasticsearch bulk requests. A record's hash is its document ID, so duplicates are harmlessly rejected.
 
 Source: Elasticsearch Guide, "Bulk API" and "Failure store".
 """
@@ -13,7 +13,7 @@ from dwd.base.formats.audit.records import Record
 from dwd.features.audit.siem.core.events import ecs_event, json_line, json_object
 from dwd.features.audit.siem.core.sinks import Receipt, Sink
 
-_HAS_IT = (200, 201, 409)
+_STORED_STATUSES = (200, 201, 409)
 
 
 def path(sink: Sink) -> str:
@@ -30,7 +30,7 @@ def headers(sink: Sink, secret: str) -> dict[str, str]:
 
 def body(_: Sink, records: Sequence[Record], cluster: str) -> bytes:
     return b"".join(
-        json_line({"create": {"_id": one.hash.hex()}}) + json_line(ecs_event(one, cluster)) for one in records
+        json_line({"create": {"_id": record.hash.hex()}}) + json_line(ecs_event(record, cluster)) for record in records
     )
 
 
@@ -44,10 +44,10 @@ def receipt(status: int, answer: bytes, count: int) -> Receipt:
         match item:
             case {"create": {"failure_store": "used"}}:  # the status is 201, but no search finds the event
                 return Receipt(taken=taken, failure="the server put an event in its failure store", blames_event=True)
-            case {"create": {"status": int(said)}} if said in _HAS_IT:
+            case {"create": {"status": int(code)}} if code in _STORED_STATUSES:
                 continue
-            case {"create": {"status": int(said), "error": {"type": str(why)}}} if re.fullmatch("[a-z_]{1,64}", why):
-                return Receipt(taken=taken, failure=f"the server rejected an event: {why}", blames_event=said == 400)
+            case {"create": {"status": int(code), "error": {"type": str(why)}}} if re.fullmatch("[a-z_]{1,64}", why):
+                return Receipt(taken=taken, failure=f"the server rejected an event: {why}", blames_event=code == 400)
             case _:
                 return Receipt(taken=taken, failure="the server did not acknowledge an event")
     return Receipt(taken=count)

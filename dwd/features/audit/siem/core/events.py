@@ -1,6 +1,6 @@
-"""A record of the trail as an event with the fields of the Elastic Common Schema. Splunk and syslog get the same.
+"""Converts audit records to Elastic Common Schema events, which Splunk and syslog also receive.
 
-Source: Elastic Common Schema 8.11, "Event", "User", "Source" and "Observer" fields. What it lacks stands below `dwd`.
+Source: Elastic Common Schema 8.11, "Event", "User", "Source" and "Observer" fields. Other fields go under `dwd`.
 """
 
 from __future__ import annotations
@@ -34,39 +34,45 @@ def is_finding(act: AuditEvent) -> bool:
 
 
 def ecs_event(record: Record, cluster: str) -> dict[str, Any]:
-    act = record.act
-    category, kind = ("intrusion_detection", "info") if is_finding(act) else _CATEGORIES[act.kind]
+    audited = record.act
+    category, kind = ("intrusion_detection", "info") if is_finding(audited) else _CATEGORIES[audited.kind]
     event: dict[str, Any] = {
-        "@timestamp": iso_date(act.at_ms),
+        "@timestamp": iso_date(audited.at_ms),
         "ecs": {"version": ECS_VERSION},
-        "message": " ".join(filter(None, (act.user or act.address, act.action, act.bucket, act.outcome, act.code))),
+        "message": " ".join(
+            filter(
+                None, (audited.user or audited.address, audited.action, audited.bucket, audited.outcome, audited.code)
+            )
+        ),
         "event": {
-            "kind": "alert" if is_finding(act) else "event",
+            "kind": "alert" if is_finding(audited) else "event",
             "category": [category],
             "type": [kind],
-            "action": act.action,
-            "outcome": _OUTCOMES[act.outcome],
+            "action": audited.action,
+            "outcome": _OUTCOMES[audited.outcome],
             "dataset": "dwd.audit",
             "sequence": record.sequence,
             "hash": record.hash.hex(),
         },
         "observer": {"product": "dwd", "version": VERSION, "name": hex_id(record.node)},
-        "dwd": {"cluster": cluster} | {name: text for name in (*_OWN, *_LONG) if (text := getattr(act, name))},
+        "dwd": {"cluster": cluster} | {name: text for name in (*_OWN, *_LONG) if (text := getattr(audited, name))},
     }
-    if act.user:
-        event["user"] = {"name": act.user}
-    if act.address:
-        event["source"] = {"ip": act.address.partition("%")[0]}
-    if act.code:
-        event["error"] = {"code": act.code}
+    if audited.user:
+        event["user"] = {"name": audited.user}
+    if audited.address:
+        event["source"] = {"ip": audited.address.partition("%")[0]}
+    if audited.code:
+        event["error"] = {"code": audited.code}
     return event
 
 
 def shortened(record: Record) -> Record:
-    """Returns what is sent in the place of a record that a sink objects to. It still has the number and the hash."""
-    act = record.act
+    """Returns a minimal substitute for a record that a sink rejects. It keeps the sequence number and hash."""
+    event = record.act
     detail = "the sink rejected the full record; see the audit log"
-    brief = AuditEvent(at_ms=act.at_ms, kind=act.kind, outcome=act.outcome, action=act.action[:64], detail=detail)
+    brief = AuditEvent(
+        at_ms=event.at_ms, kind=event.kind, outcome=event.outcome, action=event.action[:64], detail=detail
+    )
     return replace(record, body=encode_event(brief))
 
 
@@ -75,9 +81,9 @@ def json_line(document: object) -> bytes:
 
 
 def json_object(answer: bytes) -> dict[str, Any]:
-    """Returns an empty object for an answer that holds none."""
+    """Parses a response as a JSON object, or returns an empty one if that fails."""
     try:
-        found = json.loads(answer)
+        document = json.loads(answer)
     except (ValueError, RecursionError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return document if isinstance(document, dict) else {}

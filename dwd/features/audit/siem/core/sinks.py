@@ -1,4 +1,4 @@
-"""A sink as control keeps it, and the checks of what an operator says of one. No error quotes a secret."""
+"""Defines and validates SIEM sinks, which the control group stores. No error quotes a secret."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.base.validation.names import NAME
 NETWORKS_MAX = 16
 PEM_BYTES_MAX = 16_384
 MESSAGE_BYTES_MIN = 2_048
-"""Every receiver must take so much (RFC 5425, section 4.3.1)."""
+"""Every syslog receiver must accept this size (RFC 5425, section 4.3.1)."""
 ELASTIC_INDEX = "logs-dwd.audit-default"
 """Elastic's own template makes a data stream of a name like this."""
 _ENDPOINT = re.compile(r"([a-z]+)://([a-z0-9_][a-z0-9_.-]{0,252}|\[[0-9a-f:.]{2,45}\])(?::([1-9][0-9]{0,4}))?/?")
@@ -35,16 +35,16 @@ _PORTS = {SinkKind.SPLUNK: 8088, SinkKind.ELASTIC: 9200, SinkKind.SYSLOG: 6514, 
 
 @frozen
 class Cursor:
-    """How far a sink has got."""
+    """A sink's delivery position in the audit log."""
 
     next: int = 1
     """The sequence number of the first record that it is not known to have."""
     failure: str = ""
     failing_since_ms: int = 0
     previous: bytes = field(default=b"", compare=False)
-    """The hash of the record before `next`, if it is known. It shows when a recovery has given that number again."""
+    """The hash of the record before `next`, if known. It reveals that a recovery has reused that number."""
     taken_ms: int = field(default=0, compare=False)
-    """About when the trail took that record."""
+    """The approximate time at which that record was appended."""
 
     def without_failure(self) -> Cursor:
         return replace(self, failure="", failing_since_ms=0)
@@ -73,17 +73,17 @@ class Sink:
 
 @frozen
 class Receipt:
-    """What became of some events. Without a `failure` the sink has them all."""
+    """The result of delivering a batch. Without a `failure`, the sink has every event."""
 
     taken: int
-    """It surely has so many of the first ones."""
+    """How many events, from the start of the batch, the sink has confirmed."""
     failure: str = ""
     blames_event: bool = False
-    """The sink works, and objects to what an event holds or to its size."""
+    """Whether the sink works, but rejects an event's content or size."""
 
 
 def parse_kind(text: str) -> SinkKind:
-    """Raises InvalidArgument."""
+    """Returns the sink kind with this name. Raises InvalidArgument."""
     try:
         return SinkKind(text)
     except ValueError:
@@ -91,7 +91,7 @@ def parse_kind(text: str) -> SinkKind:
 
 
 def checked(sink: Sink, secret: str) -> Sink:
-    """Returns the sink as it is kept. Raises InvalidArgument."""
+    """Validates the sink, and returns it in normalized form. Raises InvalidArgument."""
     for rule in NAME:
         if not rule.holds(sink.name):
             raise bad_sink("invalid sink name", f"use {rule.allowed}")
@@ -104,7 +104,7 @@ def checked(sink: Sink, secret: str) -> Sink:
         networks = tuple(dict.fromkeys(str(ip_network(text)) for text in sink.networks))
     except ValueError:
         raise bad_sink("invalid network", "specify a CIDR such as 10.1.0.0/16, or a single address") from None
-    endpoint = _endpoint(sink)
+    endpoint = _normalize_endpoint(sink)
     if endpoint.startswith("http://") and not networks:
         raise bad_sink(
             "a sink without TLS must be restricted to an allowed network", "use https, or pass --allow-network CIDR"
@@ -129,20 +129,20 @@ def checked(sink: Sink, secret: str) -> Sink:
 
 
 def vendor_port(sink: Sink) -> int | None:
-    """Returns the port that an https address without one may mean, beside 443."""
-    found = _ENDPOINT.fullmatch(sink.endpoint.lower())
-    return _PORTS[sink.kind] if found and found[1] == "https" and not found[3] else None
+    """Returns the vendor's default port for an HTTPS endpoint without a port, which may mean that one or 443."""
+    match = _ENDPOINT.fullmatch(sink.endpoint.lower())
+    return _PORTS[sink.kind] if match and match[1] == "https" and not match[3] else None
 
 
 def bad_sink(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("siem.bad_sink", message, hint=hint)
 
 
-def _endpoint(sink: Sink) -> str:
+def _normalize_endpoint(sink: Sink) -> str:
     schemes = ("tls",) if sink.kind in OVER_SYSLOG else ("https", "http")
-    found, usual = _ENDPOINT.fullmatch(sink.endpoint.lower()), _PORTS[sink.kind]
-    if found is None or found[1] not in schemes or int(found[3] or usual) > 65_535:
-        hint = f"use the form {schemes[0]}://siem.example.com:{usual}, without a user name or path"
+    match, default_port = _ENDPOINT.fullmatch(sink.endpoint.lower()), _PORTS[sink.kind]
+    if match is None or match[1] not in schemes or int(match[3] or default_port) > 65_535:
+        hint = f"use the form {schemes[0]}://siem.example.com:{default_port}, without a user name or path"
         raise bad_sink("the address is missing or malformed", hint)
-    port = found[3] or (443 if found[1] == "https" else usual)
-    return f"{found[1]}://{found[2]}:{port}"
+    port = match[3] or (443 if match[1] == "https" else default_port)
+    return f"{match[1]}://{match[2]}:{port}"
