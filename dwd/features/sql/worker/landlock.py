@@ -21,18 +21,18 @@ _SPILLING = (
     _WRITE_FILE | _READ_FILE | _READ_DIRECTORY | _REMOVE_DIRECTORY | _REMOVE_FILE | _MAKE_DIRECTORY | _MAKE_FILE
 ) | _TRUNCATE
 _READ_BY_DUCKDB = ("/proc/self/cgroup", "/sys/fs/cgroup")
-"""It looks there for its share of the machine, and fails if they exist and cannot be read."""
+"""DuckDB reads its resource limits from these paths, and fails if they exist but are unreadable."""
 
 
 def is_offered() -> bool:
     """Returns whether the kernel has Landlock and lets this process use it. Nothing is given up."""
-    return bool(_known_rights(0))
+    return bool(_probe_rights(0))
 
 
 def confine_to_working_directory() -> None:
     """Gives up every right that this kernel can take, except plain files in one directory. Raises OSError."""
-    files, network, scopes = (_known_rights(field) for field in range(3))
-    ruleset = _ruleset(files, network, scopes)
+    files, network, scopes = (_probe_rights(field) for field in range(3))
+    ruleset = _create_ruleset(files, network, scopes)
     try:
         _allow(ruleset, ".", _SPILLING & files)
         for path in _READ_BY_DUCKDB:
@@ -44,22 +44,25 @@ def confine_to_working_directory() -> None:
 
 
 def _allow(ruleset: int, path: str, rights: int) -> None:
-    """The descriptor stays open. Otherwise the kernel may make a file of /proc anew, and the rule would miss it."""
+    """Grants `rights` beneath `path`.
+
+    The descriptor stays open, or the kernel could recreate a /proc file that the rule would no longer match.
+    """
     call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, struct.pack("=Qi", rights, os.open(path, os.O_PATH)), 0)
 
 
-def _known_rights(field: int) -> int:
-    """Each version of Landlock adds bits to the three fields, and refuses those of later ones."""
+def _probe_rights(field: int) -> int:
+    """Returns the bits that this kernel supports in one of the three ruleset fields, by trying each in turn."""
     known = 0
     for bit in range(64):
         try:
-            os.close(_ruleset(*(1 << bit if index == field else 0 for index in range(3))))
+            os.close(_create_ruleset(*(1 << bit if index == field else 0 for index in range(3))))
         except OSError:
             break
         known |= 1 << bit
     return known
 
 
-def _ruleset(*rights: int) -> int:
+def _create_ruleset(*rights: int) -> int:
     attributes = struct.pack("=3Q", *rights)
     return call("syscall", _CREATE_RULESET, attributes, len(attributes), 0)

@@ -15,13 +15,13 @@ from dwd.features.sql.core.statements import Value
 
 
 def require_exact(connection: duckdb.DuckDBPyConnection, values: Mapping[str, Value]) -> None:
-    """Has DuckDB give back each value that is in danger. Raises sql.invalid_parameter."""
+    """Round-trips at-risk values through DuckDB. Raises sql.invalid_parameter if any is rounded."""
     for name, value in values.items():
-        given = list(_items(value))
+        given = list(_flatten(value))
         kinds = set(map(type, given))
         if kinds <= {int, float, Decimal} and (Decimal in kinds or len(kinds) > 1):
-            taken = _items(connection.execute("SELECT ?", [value]).fetchall()[0][0])
-            if any(one != other and str(one).lower() != "nan" for one, other in zip(given, taken, strict=True)):
+            taken = _flatten(connection.execute("SELECT ?", [value]).fetchall()[0][0])
+            if any(sent != back and str(sent).lower() != "nan" for sent, back in zip(given, taken, strict=True)):
                 hint = (
                     "a decimal can have at most 38 digits, and the numbers in a list share one type; use fewer "
                     "digits or send a float"
@@ -29,9 +29,9 @@ def require_exact(connection: duckdb.DuckDBPyConnection, values: Mapping[str, Va
                 raise Failure.INVALID_PARAMETER.error(f"parameter ${name:.80} would be rounded", hint=hint)
 
 
-def _items(value: object) -> Iterator[object]:
+def _flatten(value: object) -> Iterator[object]:
     if isinstance(value, tuple | list):
-        for one in value:
-            yield from _items(one)
+        for item in value:
+            yield from _flatten(item)
     elif value is not None:
         yield value

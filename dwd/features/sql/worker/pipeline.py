@@ -1,4 +1,4 @@
-"""The life of a worker: get ready, take one order, check it, bind its sources, run it and answer."""
+"""Runs a worker's lifecycle: warm up, receive one query, check it, bind its sources and send the result."""
 
 from __future__ import annotations
 
@@ -70,14 +70,14 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
 
 
 def _warm_up(connection: duckdb.DuckDBPyConnection) -> None:
-    """Makes a waiting worker copy now the pages of its template that every query writes to."""
+    """Runs a sample query while idle, to trigger the copy-on-write faults that every query causes."""
     inspect(_SAMPLE)
     check(_SAMPLE, Catalogue())
     connection.execute("SELECT count(*), sum(n * 2) FROM range(2) t(n) WHERE n::VARCHAR < ?", ["1"]).to_arrow_table()
 
 
 def compiled(query: Query) -> Compiled:
-    """Has the statement watched and checked, and binds all that it names."""
+    """Scans the statement for SQL injection, validates it, and binds everything that it references."""
     query.daemon.tell(Kind.FINDINGS, to_json(Findings(findings=inspect(query.statement))))
     if query.statement.dialect is Dialect.POSTGRES:
         checked, position = check_with_introspection(query)
@@ -88,13 +88,13 @@ def compiled(query: Query) -> Compiled:
     sampled = bind_files(query, checked)
     if types := inferred_types(query, checked):
         checked, position = with_types(checked, position, types)
-    known = partial(_with_tables, query, {name: kind.name for name, kind in types.items()}, sampled=sampled)
+    finish = partial(_finish_compiling, query, {name: kind.name for name, kind in types.items()}, sampled=sampled)
     if query.statement.semantics is not Dialect.POSTGRES:
-        return known(checked, position)
-    return known(*translated(query.connection, checked, position))
+        return finish(checked, position)
+    return finish(*translated(query.connection, checked, position))
 
 
-def _with_tables(
+def _finish_compiling(
     query: Query, types: dict[str, str], checked: Checked, position: Position, *, sampled: bool
 ) -> Compiled:
     checked = with_exact_parameters(query.connection, checked, query.statement.dialect)

@@ -28,11 +28,11 @@ _DECODER = json.JSONDecoder(parse_int=Integer, parse_float=Fraction, parse_const
 
 
 def bind_json(source: Source) -> None:
-    """Raises sql.invalid_file, sql.invalid_read, sql.too_complex."""
-    source.publish([_declared(source) if "columns" in source.options else _inferred(source)])
+    """Creates the view for a set of JSON files. Raises sql.invalid_file, sql.invalid_read or sql.too_complex."""
+    source.publish([_read_declared(source) if "columns" in source.options else _read_inferred(source)])
 
 
-def _urls(source: Source, *, fractions: bool) -> list[str]:
+def _register_files(source: Source, *, fractions: bool) -> list[str]:
     def text(file: File) -> Iterator[bytes]:
         return with_long_fractions_quoted(source.text(file)) if fractions else source.text(file)
 
@@ -47,10 +47,10 @@ def _scan(source: Source, columns: dict[str, str], *, fractions: bool) -> DuckDB
         "records": "auto" if "columns" in source.options else "false" if _DOCUMENT in columns else "true",
         **source.given("ignore_errors", "maximum_object_size", "dateformat", "timestampformat"),
     }
-    return source.scan(0, "read_json", _urls(source, fractions=fractions), options)
+    return source.scan(0, "read_json", _register_files(source, fractions=fractions), options)
 
 
-def _declared(source: Source) -> DuckDBPyRelation:
+def _read_declared(source: Source) -> DuckDBPyRelation:
     declared = dict(source.options["columns"])
     columns: dict[str, Expression | Conversion] = {name: col(name) for name in declared}
     for name in columns:
@@ -70,8 +70,8 @@ def _declared(source: Source) -> DuckDBPyRelation:
     return source.projected(_scan(source, declared, fractions=as_text), columns)
 
 
-def _inferred(source: Source) -> DuckDBPyRelation:
-    shape, document = _sampled(source), col(_DOCUMENT)
+def _read_inferred(source: Source) -> DuckDBPyRelation:
+    shape, document = _sample_shape(source), col(_DOCUMENT)
     if not shape.is_struct:
         scan = _scan(source, {_DOCUMENT: shape.raw_type}, fractions=shape.may_have_fractions)
         return source.projected(scan, {"json": shape.converted(document)})
@@ -83,21 +83,21 @@ def _inferred(source: Source) -> DuckDBPyRelation:
         columns = {key: needed[key].column(col(key)) if key in needed else col(key) for key in shape.fields}
         return source.projected(scan, columns)
     options = {"compression": "zstd", "format": "auto", **source.given("ignore_errors", "maximum_object_size")}
-    scan = source.scan(0, "read_json_objects", _urls(source, fractions=shape.may_have_fractions), options)
+    scan = source.scan(0, "read_json_objects", _register_files(source, fractions=shape.may_have_fractions), options)
     # A filter that can fail would keep DuckDB from pruning partitions, so the check goes with a column.
     scan = scan.select(shape.entries(col("json")).alias(_DOCUMENT), *(col(name) for name in scan.columns[1:]))
     return source.projected(scan, shape.members(document))
 
 
-def _sampled(source: Source) -> Shape:
+def _sample_shape(source: Source) -> Shape:
     shape = Shape(source, (*_temporal_notations(source), UUID))
     limits = [source.options.get("ignore_errors", False), source.options.get("maximum_object_size", OBJECT_BYTES_MAX)]
     batch, batch_bytes = list[Any](), 0
     sample = source.sample(when_pruned=SAMPLE_FILES)
     total = 0
     with source.query.connection.cursor() as cursor:
-        for at, file in enumerate(dict.fromkeys([*sample, *source.files])):
-            if total and at >= len(sample):
+        for index, file in enumerate(dict.fromkeys([*sample, *source.files])):
+            if total and index >= len(sample):
                 break
             cursor.execute(
                 "SELECT json FROM read_json_objects(?, format => 'auto', compression => 'zstd',"
@@ -107,7 +107,7 @@ def _sampled(source: Source) -> Shape:
             rows = size = 0
             while not source.is_sampled(rows, size) and (fetched := cursor.fetchmany(FETCHED_ROWS)):
                 texts = [text for (text,) in fetched if text]
-                batch += (_parsed(source, text) for text in texts)
+                batch += (_parse_document(source, text) for text in texts)
                 length = sum(map(len, texts))
                 rows, size, batch_bytes = rows + len(texts), size + length, batch_bytes + length
                 if batch_bytes >= SAMPLE_BYTES_MIN:
@@ -119,14 +119,14 @@ def _sampled(source: Source) -> Shape:
 
 
 def _temporal_notations(source: Source) -> Iterator[Notation]:
-    for one in temporal_notations(source.options, "-"):
-        if one.formats or one.type not in {"TIMESTAMP", "TIMESTAMP_NS"}:
-            yield one
-        elif one.type == "TIMESTAMP":
-            yield replace(one, pattern=JSON_TIMESTAMP)
+    for notation in temporal_notations(source.options, "-"):
+        if notation.formats or notation.type not in {"TIMESTAMP", "TIMESTAMP_NS"}:
+            yield notation
+        elif notation.type == "TIMESTAMP":
+            yield replace(notation, pattern=JSON_TIMESTAMP)
 
 
-def _parsed(source: Source, text: str) -> Any:
+def _parse_document(source: Source, text: str) -> Any:
     try:
         return _DECODER.decode(text)
     except ValueError:  # DuckDB also takes trailing commas, and nan and inf in any spelling

@@ -29,9 +29,9 @@ DEPTH_MAX = 128
 LAMBDA_DEPTH_MAX = 4
 """DuckDB's time and memory for binding double with each lambda inside another."""
 CHECKS_MAX = 128
-"""The parts of one nested value that may have an expression of their own."""
+"""The most parts of a nested value that are converted by separate expressions."""
 MAP_KEYS_MIN, MAP_SHARE_MAX = 200, 0.1
-"""As in DuckDB, objects are maps if they have so many keys of one kind, or each has so few of all keys."""
+"""As in DuckDB, objects become maps if they have many keys of one type, or each uses a small share of the keys."""
 _UNSORTABLE_DATES = (
     *DATES_WITH_NAMES,
     *(one for one in temporal_notations({}, "/.") if "".join(one.formats).startswith(("%d", "%m")) and not one.doubt),
@@ -40,7 +40,7 @@ _SAMPLE_HINT = "set sample_size => -1 to infer the columns from all rows, or spe
 
 
 class Integer(str):
-    """A number as the file spells it."""
+    """A JSON integer, kept in its original spelling."""
 
     __slots__ = ()
 
@@ -50,12 +50,12 @@ class Fraction(str):
 
 
 class Shape:
-    """What the sample has at one place of the documents. `strings` are the notations that a string may have."""
+    """The inferred type at one path in the sampled documents. `strings` lists the notations to try on strings."""
 
     def __init__(
         self, source: Source, strings: Sequence[Notation], name: str = "", depth: int = 0, position: int = 0
     ) -> None:
-        """Only a column has a position, which is counted from 1."""
+        """`position` is the one-based column number, or 0 for anything but a column."""
         if depth > DEPTH_MAX:
             hint = "use read(..., columns => {'name': 'JSON'}) to leave a value unparsed"
             raise Failure.TOO_COMPLEX.error(f"the JSON is nested more than {DEPTH_MAX} levels deep", hint=hint)
@@ -86,7 +86,7 @@ class Shape:
         if self._kinds == {dict}:
             self._see_objects(values)
         elif self._kinds == {list}:
-            self._elements().see(list(chain.from_iterable(values)))
+            self._get_element().see(list(chain.from_iterable(values)))
         elif self._kinds == {str}:  # in JSON an empty string is a text, and no NULL
             self._texts.see((value if value.strip(" ") else "text" for value in values), self._source.query.connection)
             self._dates.see(values, self._source.query.connection)
@@ -94,24 +94,24 @@ class Shape:
             self._numbers.see(values, self._source.query.connection)
 
     def converted(self, value: Expression) -> Expression:
-        return _checked(self.column(value))
+        return _to_expression(self.column(value))
 
     def column(self, value: Expression) -> Expression | Conversion:
-        """Takes a value of the `raw_type`."""
+        """Returns the conversion from `raw_type` to the inferred type."""
         if self.kind is None:
-            return self._unconverted(value)
-        if self.kind in {list, dict} and (self._depth > LAMBDA_DEPTH_MAX or self._checks() > CHECKS_MAX):
-            return self._converted_whole(value)
+            return self._keep_as_json(value)
+        if self.kind in {list, dict} and (self._depth > LAMBDA_DEPTH_MAX or self._count_checks() > CHECKS_MAX):
+            return self._convert_whole(value)
         if self.is_struct:
-            return self._each(call("list_value", self.entries(value)), self._struct, first=True)
+            return self._map_items(call("list_value", self.entries(value)), self._build_struct, first=True)
         if self.kind not in {list, dict}:
             self._refuse_dates_as_text()
-            return self._scalar(value)
-        element = self._elements()
+            return self._convert_scalar(value)
+        element = self._get_element()
         if self.kind is list:
-            return self._each(self._parsed(value, f"{element.raw_type}[]"), element.converted)
-        entries = self._parsed(value, f"MAP(VARCHAR, {element.raw_type})")
-        return call("map", call("map_keys", entries), self._each(call("map_values", entries), element.converted))
+            return self._map_items(self._parse_as(value, f"{element.raw_type}[]"), element.converted)
+        entries = self._parse_as(value, f"MAP(VARCHAR, {element.raw_type})")
+        return call("map", call("map_keys", entries), self._map_items(call("map_values", entries), element.converted))
 
     @property
     def raw_type(self) -> str:
@@ -126,9 +126,9 @@ class Shape:
 
     @property
     def may_have_fractions(self) -> bool:
-        """A fraction among integers does not count, because it is refused whatever its digits are."""
+        """Returns whether fractions may occur. A fraction in an integer column is always rejected, so it is ignored."""
         parts = [self._element] if self._element else self.fields.values()
-        return self.kind in {None, Fraction} or any(one.may_have_fractions for one in parts)
+        return self.kind in {None, Fraction} or any(part.may_have_fractions for part in parts)
 
     def entries(self, document: Expression) -> Expression:
         """Checks the keys of an object, and splits it for `members`."""
@@ -142,7 +142,7 @@ class Shape:
             _SAMPLE_HINT,
         )
         lenient = self._source.options.get("ignore_errors")
-        other = (
+        not_object = (
             None if lenient else refusal(place, document, "is not an object, unlike in the sampled rows", _SAMPLE_HINT)
         )
         twice = (
@@ -152,7 +152,7 @@ class Shape:
         )
         checked = (
             CaseExpression(keys == expression(known), document)
-            .when(call("json_type", document).isnotin(expression("OBJECT"), expression("NULL")), expression(other))
+            .when(call("json_type", document).isnotin(expression("OBJECT"), expression("NULL")), expression(not_object))
             .when(~call("list_has_all", known, keys), new)
             .when(call("list_unique", keys) != call("len", keys), twice)
             .otherwise(document)
@@ -165,7 +165,7 @@ class Shape:
         if self.has_plain_keys:
             return {key: field.column(call("struct_extract", entries, key)) for key, field in self.fields.items()}
         members = {}
-        names = unique_names(key or f"C{at}" for at, key in enumerate(self.fields))
+        names = unique_names(key or f"C{index}" for index, key in enumerate(self.fields))
         for name, (key, field) in zip(names, self.fields.items(), strict=True):
             value = call("map_extract_value", entries, key)
             members[name] = field.column(value if field.raw_type == "JSON" else call("json_extract_string", value, "$"))
@@ -177,15 +177,15 @@ class Shape:
         if self.is_struct and self.has_plain_keys:
             return connection.struct_type({key: field.structure() for key, field in self.fields.items()})
         if self.kind is list:
-            return connection.list_type(self._elements().structure())
+            return connection.list_type(self._get_element().structure())
         if self.kind is dict:
-            return connection.map_type(VARCHAR, self._elements().structure())
+            return connection.map_type(VARCHAR, self._get_element().structure())
         number = common_type([self._numbers]).replace("VARCHAR", "JSON").replace(LONG_DECIMAL, "JSON")
         scalars: dict[type | None, str] = {str: "VARCHAR", bool: "BOOLEAN", None: "JSON"}
         return self._source.type_named(scalars.get(self.kind, number))
 
-    def _unconverted(self, value: Expression) -> Expression:
-        """JSON values sort as text, so numbers among strings may not be sorted."""
+    def _keep_as_json(self, value: Expression) -> Expression:
+        """Leaves a value as JSON. Sorting a mix of numbers and strings fails, because JSON sorts as text."""
         is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
         if is_mixed and self._ordered:
             hint = "use TRY_CAST to DOUBLE to turn such strings into NULL, or specify the type with the columns option"
@@ -202,15 +202,15 @@ class Shape:
             )
             raise Failure.INVALID_FILE.error(message, hint=hint)
 
-    def _checks(self) -> int:
+    def _count_checks(self) -> int:
         parts = [self._element] if self._element else self.fields.values()
-        return 0 if self.kind in {str, None} else 1 + sum(map(Shape._checks, parts))
+        return 0 if self.kind in {str, None} else 1 + sum(map(Shape._count_checks, parts))
 
-    def _converted_whole(self, text: Expression) -> Expression:
+    def _convert_whole(self, text: Expression) -> Expression:
         """Lets DuckDB convert a nested value, and checks that the result contains all of it. 1.0 counts as 1."""
-        value = self._parsed(text, str(self.structure()))
+        value = self._parse_as(text, str(self.structure()))
         documents = (call("to_json", value), call("json", text))
-        whole = call("json_contains", *(call("regexp_replace", one, r"\.0\b", "", "g") for one in documents))
+        whole = call("json_contains", *(call("regexp_replace", side, r"\.0\b", "", "g") for side in documents))
         failure = refusal(
             f"column {self._name!r}", text, "does not fit the type inferred from the sampled rows", _SAMPLE_HINT
         )
@@ -218,11 +218,11 @@ class Shape:
 
     def _see_objects(self, objects: Sequence[dict[str, Any]]) -> None:
         by_key = defaultdict(list)
-        for one in objects:
-            for key, value in one.items():
+        for document in objects:
+            for key, value in document.items():
                 by_key[key].append(value)
         if self._element or (not self.fields and _is_map(by_key, len(objects))):
-            self._elements().see(list(chain.from_iterable(by_key.values())))
+            self._get_element().see(list(chain.from_iterable(by_key.values())))
         elif len(self.fields.keys() | by_key.keys()) > COLUMNS_MAX:
             self._kinds.add(object)
         else:
@@ -233,22 +233,24 @@ class Shape:
                     self.fields[key] = Shape(self._source, self._strings, name, self._depth + 1, position)
                 self.fields[key].see(values)
 
-    def _elements(self) -> Shape:
+    def _get_element(self) -> Shape:
         self._element = self._element or Shape(self._source, self._strings, self._name, self._depth + 1)
         return self._element
 
-    def _each(
+    def _map_items(
         self, items: Expression, convert: Callable[[Expression], Expression], *, first: bool = False
     ) -> Expression:
         name = f"dwd_item_{self._depth}"
         converted = call("list_transform", items, LambdaExpression(name, convert(col(name))))
         return call("list_extract", converted, 1) if first else converted
 
-    def _struct(self, entries: Expression) -> Expression:
-        packed = call("struct_pack", *(_checked(value).alias(name) for name, value in self.members(entries).items()))
+    def _build_struct(self, entries: Expression) -> Expression:
+        packed = call(
+            "struct_pack", *(_to_expression(value).alias(name) for name, value in self.members(entries).items())
+        )
         return choose(entries.isnotnull(), packed)
 
-    def _parsed(self, text: Expression, kind: str) -> Expression:
+    def _parse_as(self, text: Expression, kind: str) -> Expression:
         failure = refusal(
             f"column {self._name!r}", text, "is nested differently than in the sampled rows", _SAMPLE_HINT
         )
@@ -257,7 +259,7 @@ class Shape:
             return parsed
         return CoalesceOperator(parsed, choose(text.isnotnull(), failure))
 
-    def _scalar(self, text: Expression) -> Expression | Conversion:
+    def _convert_scalar(self, text: Expression) -> Expression | Conversion:
         candidates = self._texts if self.kind is str else self._numbers
         kind = "BOOLEAN" if self.kind is bool else common_type([candidates])
         name = self._name or "json"
@@ -278,7 +280,7 @@ class Shape:
         )
 
 
-def _checked(value: Expression | Conversion) -> Expression:
+def _to_expression(value: Expression | Conversion) -> Expression:
     return value.checked() if isinstance(value, Conversion) else value
 
 

@@ -1,4 +1,4 @@
-"""The ways in which text files write numbers, truth values, dates and times.
+"""Defines the notations in which text files write numbers, booleans, dates and times.
 
 Invariant: a notation converts only what it can convert without loss. The same pattern chooses it from a sample, in
 Python, and checks each value of the scan, in DuckDB. Both use RE2.
@@ -23,7 +23,7 @@ from dwd.features.sql.worker.files.expressions import call, choose, expression
 EXACT_DIGITS, PRINTED_DIGITS = 15, 17
 """A DOUBLE keeps any 15 digits, and programs print one with up to 17."""
 PRINTED_BELOW = 1e13
-"""From here on, 17 digits may be an amount whose cents a DOUBLE would change."""
+"""At this magnitude and above, a DOUBLE could change the cents of a 17-digit amount."""
 LONG_DECIMAL = "DECIMAL(38,18)"
 MISSING = frozenset(
     spelling
@@ -62,7 +62,7 @@ class Notation:
     grouping: str = ""
     """The characters that may separate thousands."""
     accounting: bool = False
-    """A negative number may stand in brackets, end in its sign, or have the typographic minus."""
+    """Whether negative numbers may use parentheses, a trailing sign or the Unicode minus."""
     doubt: str = ""
     """If it is set, values are recognized but refused for this reason."""
 
@@ -74,7 +74,7 @@ class Notation:
                 [self.formats, lines[:-1].decode()],
             ).fetchall()
             return bool(fitting == len(values))
-        if not _of_lines(self.pattern).fullmatch(lines):
+        if not _compile_for_lines(self.pattern).fullmatch(lines):
             return False
         if self.type not in {"BIGINT", "DOUBLE"}:
             return True
@@ -83,7 +83,7 @@ class Notation:
             return True
         plain = str.maketrans(self.decimal or ".", ".", self.grouping)
         long = (_NEGATIVE.sub(r"-\1\2", value).translate(plain) for value in values if len(value) > safe_length)
-        return all(fits_double(one) if self.type == "DOUBLE" else -(2**63) <= int(one) < 2**63 for one in long)
+        return all(fits_double(text) if self.type == "DOUBLE" else -(2**63) <= int(text) < 2**63 for text in long)
 
     def matches(self, text: Expression) -> Expression:
         return call("regexp_full_match", text, f" *(?:{self.pattern or '.*'}) *")
@@ -105,7 +105,7 @@ class Notation:
         standard = self.standard(text)
         value = standard.try_cast(kind)
         if self.type == "DOUBLE":
-            value = choose(call("strlen", text) <= EXACT_DIGITS, value, _long_double(call("trim", standard)))
+            value = choose(call("strlen", text) <= EXACT_DIGITS, value, _cast_long_double(call("trim", standard)))
             is_lost = call("abs", standard.try_cast(DOUBLE)).isin(expression(0), expression("inf").cast(DOUBLE))
             value = choose(is_lost & call("regexp_matches", text, _NOT_ZERO.pattern), None, value)
         return choose(self.matches(text), value)
@@ -125,8 +125,8 @@ class Notation:
                 | (text == expression("0"))
             )
             # A cast reads 1_0 as 10, and 1e-999 as 0.
-            kept = ~call("contains", text, "_") & ((cast != expression(0)) | ~call("contains", text, "-"))
-            return room & cast.between(1 - PRINTED_BELOW, PRINTED_BELOW - 1) & kept
+            lossless = ~call("contains", text, "_") & ((cast != expression(0)) | ~call("contains", text, "-"))
+            return room & cast.between(1 - PRINTED_BELOW, PRINTED_BELOW - 1) & lossless
         if self.type == "DATE":
             return text.like("____-__-__") & cast.isnotnull()
         if self.type in {"TIMESTAMP", "TIMESTAMPTZ"}:
@@ -152,8 +152,8 @@ def fits_double(text: str) -> bool:
     )
 
 
-def _long_double(text: Expression) -> Expression:
-    """Is `fits_double` for the scan."""
+def _cast_long_double(text: Expression) -> Expression:
+    """Implements `fits_double` as a DuckDB expression, which yields the value if it fits and NULL otherwise."""
     value = text.try_cast(DOUBLE)
     printed = (call("abs", value) < PRINTED_BELOW) & (call("strlen", call("trim", text, "-0.")) <= PRINTED_DIGITS + 1)
     same = call("printf", "%.*f", call("strlen", call("split_part", text, ".", 2)), value) == text
@@ -162,11 +162,11 @@ def _long_double(text: Expression) -> Expression:
 
 
 @cache
-def _of_lines(pattern: str) -> Any:
+def _compile_for_lines(pattern: str) -> Any:
     return re2.compile(f"(?:(?:{pattern})\n)*".encode())
 
 
-def _fractions(decimal: str, grouping: str) -> Iterator[Notation]:
+def _make_fractions(decimal: str, grouping: str) -> Iterator[Notation]:
     point, whole = re.escape(decimal), r"0|[1-9]\d{0,19}"
     if grouping:
         whole += rf"|[1-9]\d{{0,2}}(?:[{grouping}]\d{{3}}){{1,5}}"
@@ -192,25 +192,25 @@ def _fractions(decimal: str, grouping: str) -> Iterator[Notation]:
         yield replace(notation, pattern=signed, accounting=True, evidence="[.,\u2212]")
 
 
-def _grouped_integers(decimal: str, mark: str) -> Notation:
+def _make_grouped_integers(decimal: str, mark: str) -> Notation:
     pattern = rf"-?(?:0|[1-9]\d{{0,18}}|[1-9]\d{{0,2}}(?:[{mark}]\d{{3}}){{1,5}})"
     return Notation(type="BIGINT", pattern=pattern, decimal=decimal, grouping=mark)
 
 
-def _dates(pattern: str, form: str) -> Iterator[Notation]:
+def _make_dates(pattern: str, form: str) -> Iterator[Notation]:
     yield Notation(type="DATE", pattern=pattern, formats=(form,))
     yield Notation(
-        type="TIMESTAMP", pattern=pattern and pattern + _CLOCK, formats=tuple(form + one for one in _CLOCK_FORMATS)
+        type="TIMESTAMP", pattern=pattern and pattern + _CLOCK, formats=tuple(form + clock for clock in _CLOCK_FORMATS)
     )
 
 
-def _regional_dates(marks: str) -> Iterator[Notation]:
+def _make_regional_dates(marks: str) -> Iterator[Notation]:
     for mark in marks:
         joined = re.escape(mark).join
         if mark != "-":
-            yield from _dates(joined((r"\d{4}", _MONTH, _DAY)), mark.join(("%Y", "%m", "%d")))
-        yield from _dates(joined((_DAY, _MONTH, r"[129]\d{3}")), mark.join(("%d", "%m", "%Y")))
-        yield from _dates(joined((_MONTH, _DAY, r"[129]\d{3}")), mark.join(("%m", "%d", "%Y")))
+            yield from _make_dates(joined((r"\d{4}", _MONTH, _DAY)), mark.join(("%Y", "%m", "%d")))
+        yield from _make_dates(joined((_DAY, _MONTH, r"[129]\d{3}")), mark.join(("%d", "%m", "%Y")))
+        yield from _make_dates(joined((_MONTH, _DAY, r"[129]\d{3}")), mark.join(("%m", "%d", "%Y")))
         orders = ((_DAY, _MONTH, r"\d\d"), (_MONTH, _DAY, r"\d\d"), (r"\d\d", _MONTH, _DAY))
         short = "|".join(map(joined, orders))
         yield Notation(
@@ -221,23 +221,23 @@ def _regional_dates(marks: str) -> Iterator[Notation]:
         )
 
 
-def _short_dates() -> Iterator[Notation]:
+def _make_short_dates() -> Iterator[Notation]:
     for mark in "/-":
         for order in ("dmy", "mdy", "ymd"):
             pattern = mark.join({"d": _DAY, "m": _MONTH, "y": r"\d\d"}[part] for part in order)
             padded = mark != "/" or order == "ymd"
-            yield from _dates(
+            yield from _make_dates(
                 pattern.replace("0?", "0") if padded else pattern, mark.join(f"%{part}" for part in order)
             )
 
 
-def _symmetric_dates() -> Iterator[Notation]:
+def _make_symmetric_dates() -> Iterator[Notation]:
     for mark in "/-":
         days = "|".join(f"0?{number}{mark}0?{number}" for number in range(1, 13))
-        yield from _dates(rf"(?:{days}){mark}[129]\d{{3}}", f"%m{mark}%d{mark}%Y")
+        yield from _make_dates(rf"(?:{days}){mark}[129]\d{{3}}", f"%m{mark}%d{mark}%Y")
 
 
-def _dates_with_names() -> Iterator[Notation]:
+def _make_dates_with_names() -> Iterator[Notation]:
     for code, letters in (("%b", 3), ("%B", None)):
         month = f"(?i:{'|'.join(name[:letters] for name in _MONTHS.split())})"
         for form in (f"%d {code} %Y", f"%d-{code}-%Y", f"{code} %d, %Y"):
@@ -245,10 +245,10 @@ def _dates_with_names() -> Iterator[Notation]:
             yield Notation(type="DATE", pattern=pattern, formats=(form,))
 
 
-DATES_WITH_NAMES = tuple(_dates_with_names())
-SHORT_DATES = tuple(_short_dates())
+DATES_WITH_NAMES = tuple(_make_dates_with_names())
+SHORT_DATES = tuple(_make_short_dates())
 """Dates with a two-digit year."""
-SYMMETRIC_DATES = tuple(_symmetric_dates())
+SYMMETRIC_DATES = tuple(_make_symmetric_dates())
 """Dates like 1/1/2024, which are the same whether the day or the month comes first."""
 BOOLEANS = (
     Notation(type="BOOLEAN", pattern="(?i:true|false)"),
@@ -257,16 +257,16 @@ BOOLEANS = (
 PLAIN_NUMBERS = (
     Notation(type="BIGINT", pattern=r"-?(?:0|[1-9]\d{0,18})"),
     Notation(type="HUGEINT", pattern=r"-?(?:0|[1-9]\d{0,37})"),
-    *_fractions(".", ""),
+    *_make_fractions(".", ""),
 )
 NUMBERS = (
     *PLAIN_NUMBERS,
-    *_fractions(",", ""),
-    _grouped_integers("", _SPACES.lstrip(" ")),
-    _grouped_integers(".", ","),
-    _grouped_integers(",", "."),
-    *_fractions(".", "," + _SPACES),
-    *_fractions(",", "." + _SPACES),
+    *_make_fractions(",", ""),
+    _make_grouped_integers("", _SPACES.lstrip(" ")),
+    _make_grouped_integers(".", ","),
+    _make_grouped_integers(",", "."),
+    *_make_fractions(".", "," + _SPACES),
+    *_make_fractions(",", "." + _SPACES),
 )
 SIGNED_FRACTION = Notation(
     type="DOUBLE", pattern=r"[-+]?(?:0|[1-9]\d*)(?:\.\d{1,6})?", evidence=r"\+(?:0\.|\d+\.(?!\d{3}\b))", decimal="."
@@ -295,29 +295,29 @@ JSON_TIMESTAMP = rf"{_ISO_DAY}(?: {_MINUTE}:[0-5]\d(?:\.\d{{1,6}})?|T{_MINUTE}:[
 
 
 def temporal_notations(options: Options, marks: str) -> list[Notation]:
-    """Returns those of the options, of ISO 8601, and of regional dates whose parts one of `marks` separates."""
+    """Returns the date and time notations from the options, ISO 8601, and regional formats separated by `marks`."""
     day, instant = (
         "" if (form := options.get(name, "")).lower() in {"iso", "auto"} else form
         for name in ("dateformat", "timestampformat")
     )
-    stated = list(_dates("", day)) if day else []
+    stated = list(_make_dates("", day)) if day else []
     if instant:
         kind = "TIMESTAMPTZ" if "%z" in instant.lower() else "TIMESTAMP_NS" if "%n" in instant else "TIMESTAMP"
         stated.insert(bool(day), Notation(type=kind, formats=(instant,)))
-    regional = list(_regional_dates(marks))
+    regional = list(_make_regional_dates(marks))
     if day:
         regional = [
-            replace(one, doubt="is among dates that do not all match the dateformat option") for one in regional
+            replace(form, doubt="is among dates that do not all match the dateformat option") for form in regional
         ]
     return [*stated, *_ISO, *regional]
 
 
 def is_typed(value: str) -> bool:
-    """Tells whether a value has any notation."""
-    return bool(_of_lines(_ANY).fullmatch(value.encode() + b"\n"))
+    """Returns whether a value looks like a number, boolean, date or time."""
+    return bool(_compile_for_lines(_ANY).fullmatch(value.encode() + b"\n"))
 
 
 _ALL = (*DATES_WITH_NAMES, *BOOLEANS, *NUMBERS, *temporal_notations({}, "-/."))
 _ANY = "|".join([r"[-+]?\d+", *(one.pattern for one in _ALL if one is not BOOLEANS[1])])
 for _pattern in (_ANY, *(one.pattern for one in (*_ALL, *SHORT_DATES, *SYMMETRIC_DATES))):
-    _of_lines(_pattern)  # once in the template, and not in each worker
+    _compile_for_lines(_pattern)  # once in the template, and not in each worker

@@ -32,7 +32,7 @@ TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
 FOOTER_BYTES_MAX = 128 * MIB
 _TRAILER_BYTES = 8
 _END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), b"\0\x16\0\x19\x0c\0"
-"""In Thrift's compact form, num_rows and row_groups follow the schema. Without them, like files have one footer."""
+"""In Thrift's compact form, num_rows and row_groups follow the schema. Removing them makes footers cacheable."""
 _ARROW_SCHEMA = re.compile(rb"ARROW:schema\x18[\x80-\xff]{0,9}[\0-\x7f]([A-Za-z0-9+/=]+)")
 """Parquet has no durations. Arrow writes them as integers, and keeps their unit in this entry of the footer."""
 _WIDE_DECIMAL = re.compile(r"decimal256\((?:39|[4-7]\d)")
@@ -43,18 +43,18 @@ _Schema = tuple[tuple[str, str], ...]
 
 
 def bind_parquet(source: Source) -> None:
-    """Raises sql.invalid_file."""
+    """Creates the view for a set of Parquet files. Raises sql.invalid_file."""
     sample = source.sample(when_pruned=1)
-    schemas = _schemas(source, sample)
+    schemas = _read_schemas(source, sample)
     if len(set(schemas.values())) > 1:
-        _bind_different(source, schemas | _schemas(source, [file for file in source.files if file not in schemas]))
+        _bind_different(source, schemas | _read_schemas(source, [file for file in source.files if file not in schemas]))
         return
     expected = dict(schemas[sample[0]])
     used = source.usage.columns if len(sample) < len(source.files) else None
 
     def compare(file: File) -> None:
         if file not in schemas:
-            for name, _ in sorted(expected.items() ^ set(_schema(source, file))):
+            for name, _ in sorted(expected.items() ^ set(_read_schema(source, file))):
                 if used is None or name in used:
                     raise differs_from_sample(file, f"column {name!r}")
 
@@ -66,13 +66,13 @@ def bind_parquet(source: Source) -> None:
         source.create_view(source.name, "read_parquet", urls, options | source.given("filename"))
 
 
-def _schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
+def _read_schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
     with ThreadPoolExecutor(LANES) as threads:
-        return dict(zip(files, threads.map(partial(_schema, source), files), strict=True))
+        return dict(zip(files, threads.map(partial(_read_schema, source), files), strict=True))
 
 
-def _schema(source: Source, file: File) -> _Schema:
-    """Reads as much of the file's end as DuckDB does, so that one request serves both."""
+def _read_schema(source: Source, file: File) -> _Schema:
+    """Returns the schema from a file's footer. It reads the same tail as DuckDB, so one request serves both."""
     guess = min(file.size, max(TAIL_BYTES_MIN, min(TAIL_BYTES_MAX, 1 << (file.size // 1000).bit_length())))
     tail = source.query.files.read_range(file, file.size - guess, guess)
     length = int.from_bytes(tail[-_TRAILER_BYTES:-4], "little") + _TRAILER_BYTES
@@ -83,7 +83,7 @@ def _schema(source: Source, file: File) -> _Schema:
     if end := _END_OF_SCHEMA.search(footer):
         footer = footer[: end.start()] + _NO_ROWS
     try:
-        schema = _parsed(footer + len(footer).to_bytes(4, "little") + tail[-4:])
+        schema = _parse_footer(footer + len(footer).to_bytes(4, "little") + tail[-4:])
     except (pa.ArrowException, OSError, ValueError):
         if len(source.files) == 1:
             return ()  # DuckDB may know a type that Arrow does not, and otherwise names the fault
@@ -95,24 +95,24 @@ def _schema(source: Source, file: File) -> _Schema:
     with suppress(pa.ArrowException, OSError, ValueError):  # DuckDB needs no such entry
         if arrow:
             written = pa.ipc.read_schema(pa.py_buffer(base64.b64decode(arrow[1] + b"==")))
-            units = (" ".join(["", *re.findall(r"duration\[\w+]", str(one.type))]) for one in written)
+            units = (" ".join(["", *re.findall(r"duration\[\w+]", str(field.type))]) for field in written)
             return tuple((name, kind + unit) for (name, kind), unit in zip(schema, units, strict=True))
     return schema
 
 
 @lru_cache(maxsize=SCANS_MAX)
-def _parsed(tail: bytes) -> _Schema:
+def _parse_footer(tail: bytes) -> _Schema:
     schema = pq.read_metadata(pa.BufferReader(tail)).schema.to_arrow_schema()
     counts = Counter(map(str.lower, schema.names))
     # DuckDB tells names that differ only in case by their position, so that counts as part of their type.
     return tuple(
-        (one.name.lower(), _type_name(one.type) + f" as {one.name} at {at}" * (counts[one.name.lower()] > 1))
-        for at, one in enumerate(schema)
+        (field.name.lower(), _type_name(field.type) + f" as {field.name} at {index}" * (counts[field.name.lower()] > 1))
+        for index, field in enumerate(schema)
     )
 
 
 def _type_name(kind: pa.DataType) -> str:
-    """Leaves out the names that writers give the elements of lists."""
+    """Returns a type's name, without the writer-specific names of list elements."""
     if isinstance(kind, pa.ListType):
         return f"{_type_name(kind.value_type)}[]"
     if isinstance(kind, pa.StructType):
@@ -132,7 +132,7 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
     for name, files_by_kind in kinds.items():
         _require_comparable(source, name, files_by_kind)
     for file in source.files:
-        groups[frozenset(one for one in schemas[file] if len(kinds[one[0]]) > 1)].append(file)
+        groups[frozenset(column for column in schemas[file] if len(kinds[column[0]]) > 1)].append(file)
     scans = []
     for number, files in enumerate(groups.values()):
         urls = [source.query.files.add(file, lambda: None) for file in files]
@@ -144,10 +144,10 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
 
 def _require_comparable(source: Source, name: str, files_by_kind: Mapping[str, File]) -> None:
     """Refuses truth values and durations beside other types, because DuckDB would take them for plain numbers."""
-    found = [f"{kind} in {file.path}" for kind, file in files_by_kind.items() if kind != "null"]
+    examples = [f"{kind} in {file.path}" for kind, file in files_by_kind.items() if kind != "null"]
     is_special = any(kind == "bool" or "duration[" in kind for kind in files_by_kind)
-    if len(found) > 1 and is_special and source.usage.needs(name):
-        raise Failure.INVALID_FILE.error(f"column {name!r} is {found[0]}, but {found[1]}", hint=_APART_HINT)
+    if len(examples) > 1 and is_special and source.usage.needs(name):
+        raise Failure.INVALID_FILE.error(f"column {name!r} is {examples[0]}, but {examples[1]}", hint=_APART_HINT)
 
 
 def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
@@ -157,29 +157,29 @@ def _publish(source: Source, scans: Sequence[duckdb.DuckDBPyRelation]) -> None:
             if name != FILE_COLUMN and name not in source.partitions:
                 names.setdefault(name.lower(), name)
     own = [dict(zip(map(str.lower, scan.columns), scan.types, strict=True)) for scan in scans]
-    common = {key: _common_type(source, [types[key] for types in own if key in types]) for key in names}
+    common = {key: _find_common_type(source, [types[key] for types in own if key in types]) for key in names}
     source.publish(
         [
-            source.projected(scan, {name: _widened(name, types.get(key), common[key]) for key, name in names.items()})
+            source.projected(scan, {name: _widen(name, types.get(key), common[key]) for key, name in names.items()})
             for scan, types in zip(scans, own, strict=True)
         ]
     )
 
 
-def _common_type(source: Source, kinds: Sequence[DuckDBPyType]) -> DuckDBPyType:
+def _find_common_type(source: Source, kinds: Sequence[DuckDBPyType]) -> DuckDBPyType:
     """Returns the type that a UNION gives."""
     common, *others = kinds
     for kind in others:
         if kind != common:
             left, right = (
-                source.query.connection.sql("SELECT 1").select(expression(None).cast(one)) for one in (common, kind)
+                source.query.connection.sql("SELECT 1").select(expression(None).cast(side)) for side in (common, kind)
             )
             (common,) = left.union(right).types
             common = DOUBLE if common.id == "float" else common
     return common
 
 
-def _widened(name: str, own: DuckDBPyType | None, common: DuckDBPyType) -> Expression:
+def _widen(name: str, own: DuckDBPyType | None, common: DuckDBPyType) -> Expression:
     """Casts a column, and fails for a value that the cast back does not restore."""
     if own is None or own.id == "null":
         return expression(None).cast(common)

@@ -27,15 +27,17 @@ def partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
     declared = {name.lower(): kind for name, kind in options.get("hive_types", {}).items()}
     if options.get("hive_partitioning") is False:
         return {}
-    found = [dict(reversed(_FOLDER.findall(file.path))) for file in files]
-    if odd := next((file for file, one in zip(files, found, strict=True) if one.keys() != found[0].keys()), None):
+    parsed = [dict(reversed(_FOLDER.findall(file.path))) for file in files]
+    if odd := next(
+        (file for file, folders in zip(files, parsed, strict=True) if folders.keys() != parsed[0].keys()), None
+    ):
         if declared or options.get("hive_partitioning"):
             message = f"{files[0].path} and {odd.path} have different partitions"
             raise Failure.INVALID_READ.error(message, hint="match fewer files, or set hive_partitioning => false")
         return {}
     types = {
-        key: declared.pop(key.lower(), "") or _type_of({unquote(one[key]) for one in found} - _NULLS)
-        for key in sorted(found[0])
+        key: declared.pop(key.lower(), "") or _infer_type({unquote(folders[key]) for folders in parsed} - _NULLS)
+        for key in sorted(parsed[0])
     }
     if declared:
         message = f"{files[0].path} has no partition {min(declared)!r}"
@@ -45,7 +47,7 @@ def partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
     return types
 
 
-def _type_of(values: set[str]) -> str:
+def _infer_type(values: set[str]) -> str:
     for name, pattern, parse in _TYPES:
         try:
             if values and all(re.fullmatch(pattern, value, re.ASCII) and parse(value) for value in values):

@@ -35,20 +35,20 @@ _JSON_HINT = "fix the file, or set columns; for JSON Lines, set ignore_errors =>
 
 
 def reader_error(text: str) -> DwError | None:
-    """Returns None for the text of any other error."""
+    """Converts a CSV or JSON reader error to sql.invalid_file. Returns None for any other error."""
     if re.match(URL_PREFIX, text) and HINT_MARK in text:
         message, _, hint = text.rpartition(HINT_MARK)
-    elif (file := _CSV_FILE.search(text)) and (cause := _csv_cause(text)):
+    elif (file := _CSV_FILE.search(text)) and (cause := _diagnose_csv(text)):
         line = _CSV_LINE.search(text)
         message, hint = f"line {line[1]} of {file[1]} {cause[0]}" if line else f"{file[1]} {cause[0]}", cause[1]
-    elif found := _JSON.match(text):
-        message, hint = found[0], ENCODING_HINT if "utf-8" in text.lower() else _JSON_HINT
+    elif match := _JSON.match(text):
+        message, hint = match[0], ENCODING_HINT if "utf-8" in text.lower() else _JSON_HINT
     else:
         return None
     return Failure.INVALID_FILE.error(re.sub(URL_PREFIX, "", message), hint=hint)
 
 
-def _csv_cause(text: str) -> tuple[str, str] | None:
+def _diagnose_csv(text: str) -> tuple[str, str] | None:
     if fields := _FIELDS.search(text):
         if int(fields[2]) < int(fields[1]):
             return f"has only {fields[2]} of {fields[1]} fields", _SHORT_HINT

@@ -50,7 +50,7 @@ class Source:
         return partition_types(self.files, self.options)
 
     def sample(self, *, when_pruned: int) -> Sequence[File]:
-        """Returns files from the first to the last, or only the first few if a filter may spare others."""
+        """Returns evenly spaced files to sample, or only the first few if a filter may prune the others."""
         files = self.files
         if self.options.get("union_by_name") or self.options.get("sample_size") == -1 or len(files) <= when_pruned:
             return files
@@ -58,10 +58,10 @@ class Source:
         if any(key.lower() in self.usage.filtered for key in keys):
             return files[:when_pruned]
         count = min(len(files), SAMPLE_FILES)
-        return [files[at * (len(files) - 1) // (count - 1)] for at in range(count)]
+        return [files[index * (len(files) - 1) // (count - 1)] for index in range(count)]
 
     def is_sampled(self, rows: int, size: int) -> bool:
-        """Tells whether so many rows and bytes are enough of one file."""
+        """Returns whether this many rows and bytes are a sufficient sample of one file."""
         if wanted := self.options.get("sample_size"):
             return bool(0 < wanted <= rows)
         share = min(len(self.files), SAMPLE_FILES)
@@ -108,8 +108,8 @@ class Source:
 
     def projected(self, scan: DuckDBPyRelation, columns: Mapping[str, Expression | Conversion]) -> DuckDBPyRelation:
         """Returns these columns of a scan, and then those that come from the files' keys."""
-        scan, converted = self._converted(
-            scan, {name: one for name, one in columns.items() if isinstance(one, Conversion)}
+        scan, converted = self._apply_conversions(
+            scan, {name: item for name, item in columns.items() if isinstance(item, Conversion)}
         )
         named = {
             name.lower(): (converted[name] if isinstance(value, Conversion) else value).alias(name)
@@ -127,23 +127,25 @@ class Source:
         """Makes the view that the statement names. All parts have the same columns."""
         _union(parts).create_view(self.name)
 
-    def _converted(
+    def _apply_conversions(
         self, scan: DuckDBPyRelation, conversions: Mapping[str, Conversion]
     ) -> tuple[DuckDBPyRelation, dict[str, Expression]]:
-        values = {name: one.text.cast(one.type) for name, one in conversions.items()}
+        values = {name: column.text.cast(column.type) for name, column in conversions.items()}
         needed = [
-            replace(one, name=name)
-            for name, one in conversions.items()
-            if one.type != VARCHAR and self.usage.needs(name)
+            replace(column, name=name)
+            for name, column in conversions.items()
+            if column.type != VARCHAR and self.usage.needs(name)
         ]
         limits = self.query.limits
         if len(needed) <= min(SEPARATE_COLUMNS_MAX, limits.memory_bytes // limits.threads // SEPARATE_COLUMN_BYTES):
-            casts = {f"read#cast{number}": one for number, one in enumerate(needed)}
-            scan = scan.select(StarExpression(), *(one.text.try_cast(one.type).alias(at) for at, one in casts.items()))
-            return scan, values | {one.name: one.checked(cast=col(at)) for at, one in casts.items()}
+            casts = {f"read#cast{number}": column for number, column in enumerate(needed)}
+            scan = scan.select(
+                StarExpression(), *(column.text.try_cast(column.type).alias(slot) for slot, column in casts.items())
+            )
+            return scan, values | {column.name: column.checked(cast=col(slot)) for slot, column in casts.items()}
         lists = {f"read#batch{number}": batch for number, batch in enumerate(batches(needed))}
         for name, batch in lists.items():
-            values |= {one.name: call("list_extract", col(name), at) for at, one in enumerate(batch, 1)}
+            values |= {column.name: call("list_extract", col(name), slot) for slot, column in enumerate(batch, 1)}
         return scan.select(
             StarExpression(), *(checked_list(batch).alias(name) for name, batch in lists.items())
         ), values
@@ -169,6 +171,6 @@ def unique_names(names: Iterable[str]) -> list[str]:
 
 
 def _union(parts: Sequence[DuckDBPyRelation]) -> DuckDBPyRelation:
-    """Joins halves, because each union binds all that is below it."""
+    """Builds a balanced tree of unions, because each union rebinds its whole subtree."""
     half = len(parts) // 2
     return _union(parts[:half]).union(_union(parts[half:])) if half else parts[0]

@@ -36,7 +36,7 @@ RANGES_AHEAD = 2
 _ZSTD_HEADER, _ZSTD_END, _ZSTD_BLOCK_BYTES = bytes.fromhex("28b52ffd0038"), b"\x01\x00\x00", 128 * KIB
 
 Content = Callable[[], Iterator[bytes] | None]
-"""Is called whenever DuckDB opens a file. It returns the text to read, or None for the stored bytes."""
+"""A callback for each time DuckDB opens a file. It returns the text to read, or None for the stored bytes."""
 
 
 class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
@@ -91,18 +91,20 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
             yield from in_chunks(self.read_range(file, start, length))
             start += length
         ahead: deque[Future[bytes]] = deque()
-        for at in range(start, file.size, RANGE_BYTES_MAX):
-            ahead.append(self._prefetcher.submit(self._read, file.path, at, min(RANGE_BYTES_MAX, file.size - at)))
+        for offset in range(start, file.size, RANGE_BYTES_MAX):
+            ahead.append(
+                self._prefetcher.submit(self._read, file.path, offset, min(RANGE_BYTES_MAX, file.size - offset))
+            )
             if len(ahead) > RANGES_AHEAD:
                 yield from in_chunks(ahead.popleft().result())
         while ahead:
             yield from in_chunks(ahead.popleft().result())
 
     def read_range(self, file: File, start: int, length: int) -> bytes:
-        """Keeps the ends of the latest files. DuckDB comes back there for Parquet's footer and each Bloom filter."""
+        """Reads a byte range. File tails are cached, because DuckDB rereads Parquet footers and Bloom filters."""
         for known, tail in self._tails.copy():
-            if known is file and (at := start - (file.size - len(tail))) >= 0:
-                return tail[at : at + length]
+            if known is file and (offset := start - (file.size - len(tail))) >= 0:
+                return tail[offset : offset + length]
         data = self._read(file.path, start, length)
         if start + length == file.size and length <= TAIL_BYTES_MAX:
             self._tails.append((file, data))
@@ -139,7 +141,7 @@ class OpenFile:
         return self._read(start, length) if length else b""
 
     def close(self) -> None:
-        """There is nothing to give back."""
+        """Does nothing, because the file holds no resources."""
 
 
 class OpenStream:
@@ -177,8 +179,8 @@ class OpenStream:
     def _frame(self) -> Iterator[bytes]:
         yield _ZSTD_HEADER
         for chunk in self._content() or ():
-            for at in range(0, len(chunk), _ZSTD_BLOCK_BYTES):
-                block = memoryview(chunk)[at : at + _ZSTD_BLOCK_BYTES]
+            for offset in range(0, len(chunk), _ZSTD_BLOCK_BYTES):
+                block = memoryview(chunk)[offset : offset + _ZSTD_BLOCK_BYTES]
                 yield (len(block) << 3).to_bytes(3, "little") + block
         yield _ZSTD_END
 
@@ -189,4 +191,4 @@ def url_of(file: File) -> str:
 
 
 def in_chunks(data: bytes) -> Iterator[bytes]:
-    return (data[at : at + CHUNK_BYTES] for at in range(0, len(data), CHUNK_BYTES))
+    return (data[offset : offset + CHUNK_BYTES] for offset in range(0, len(data), CHUNK_BYTES))

@@ -1,4 +1,4 @@
-"""Tells which columns of its files a statement may depend on. In doubt, it depends on a column."""
+"""Analyzes which file columns a statement may depend on. When unsure, it assumes a dependency."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _INEQUALITIES = ("COMPARE_LESS", "COMPARE_GREATER", "COMPARE_BETWEEN")
 
 
 class Usage:
-    """Parses the statement only when it is first asked. All names are in lower case."""
+    """Describes how a statement uses columns. It parses lazily, and all names are lowercase."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -45,12 +45,12 @@ class Usage:
 
     @cached_property
     def filtered(self) -> frozenset[str]:
-        """The columns in its conditions."""
+        """The columns used in WHERE, HAVING and join conditions."""
         clauses = (node[key] for node in self._nodes for key in ("where_clause", "condition", "having") if key in node)
         return frozenset(name for clause in clauses for node in nodes(clause) for name in _names(node))
 
     def orders(self, column: str) -> bool:
-        """Tells whether it sorts the column, compares it by size or calculates with it, without a cast."""
+        """Returns whether the statement uses the uncast column in sorting, range comparisons or arithmetic."""
         return not self._ordered_names.isdisjoint((column.lower(), _ALL))
 
     def sorted_positions(self, table: str) -> set[int]:
@@ -59,11 +59,11 @@ class Usage:
 
     @cached_property
     def _positions_by_table(self) -> dict[str, set[int]]:
-        aliases = ((node, *one) for node in self._nodes for one in enumerate(node.get("column_name_alias", ()), 1))
-        found: dict[str, set[int]] = {}
-        for node, at in (*self._by_position, *((node, at) for node, at, name in aliases if self.orders(name))):
-            found.setdefault(node.get("table_name", "").lower(), set()).add(at)
-        return found
+        aliases = ((node, *alias) for node in self._nodes for alias in enumerate(node.get("column_name_alias", ()), 1))
+        positions: dict[str, set[int]] = {}
+        for node, index in (*self._by_position, *((node, index) for node, index, name in aliases if self.orders(name))):
+            positions.setdefault(node.get("table_name", "").lower(), set()).add(index)
+        return positions
 
     @cached_property
     def _by_position(self) -> list[tuple[Node, int]]:
@@ -71,26 +71,26 @@ class Usage:
         entries = (entry for node in self._nodes for entry in node.get("cte_map", {}).get("map", ()))
         named = {entry["key"].lower(): entry["value"] for entry in entries}
         literals = ((node, key.get("literal", {})) for node in self._nodes for key in sort_keys(node))
-        pending = [(node, int(one["text"])) for node, one in literals if _POSITION.fullmatch(one.get("text", ""))]
-        found: dict[tuple[int, int], tuple[Node, int]] = {}
+        pending = [(node, int(item["text"])) for node, item in literals if _POSITION.fullmatch(item.get("text", ""))]
+        visited: dict[tuple[int, int], tuple[Node, int]] = {}
         while pending:
-            node, at = pending.pop()
-            if (id(node), at) not in found:
-                found[id(node), at] = node, at
-                pending += _origins(node, at, named)
-        return list(found.values())
+            node, index = pending.pop()
+            if (id(node), index) not in visited:
+                visited[id(node), index] = node, index
+                pending += _trace_origins(node, index, named)
+        return list(visited.values())
 
     @cached_property
     def _ordered_names(self) -> frozenset[str]:
-        names = {name for node in self._nodes for one in _ordered(node) for name in _column(one)}
+        names = {name for node in self._nodes for part in _find_ordered(node) for name in _column(part)}
         names.update(name for node, _ in self._by_position for name in _column(node))
         for node in self._nodes:
             alias, value = (node["key"], node.get("value")) if "key" in node else (node.get("alias"), node)
             if str(alias).lower() in names and isinstance(value, dict) and "class" in value:
                 names.update(_column(value))
                 if any(
-                    one.get("class") == "CAST" or one.get("function_name", "").lower() in _PARSERS
-                    for one in nodes(value)
+                    part.get("class") == "CAST" or part.get("function_name", "").lower() in _PARSERS
+                    for part in nodes(value)
                 ):
                     names.remove(str(alias).lower())
         return frozenset(names)
@@ -116,7 +116,7 @@ def _column(node: Node) -> list[str]:
     return [name.lower() for name in node.get("column_names", ())[-1:]]
 
 
-def _ordered(node: Node) -> Iterator[Node]:
+def _find_ordered(node: Node) -> Iterator[Node]:
     function, selected = node.get("function_name", "").lower(), node.get("select_list", ())
     if _BY_MAGNITUDE.fullmatch(function):
         yield from arguments(node)
@@ -128,19 +128,19 @@ def _ordered(node: Node) -> Iterator[Node]:
         yield from selected if key["class"] == "STAR" else [key]  # the star is ORDER BY ALL
 
 
-def _origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Iterator[tuple[Node, int]]:
+def _trace_origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Iterator[tuple[Node, int]]:
     """Yields where the column at a position of a query or a table comes from. A star means any column."""
     if node.get("type") == "SET_OPERATION_NODE":
-        yield from ((one, position) for one in node["children"])
+        yield from ((child, position) for child in node["children"])
     elif named := with_queries.get(node.get("table_name", "").lower()):
         yield named["query_node"], position
     elif "subquery" in node and "class" not in node:
         yield node["subquery"]["node"], position
     after_star = False
-    for at, item in enumerate(node.get("select_list", ())[:position], 1):
+    for index, item in enumerate(node.get("select_list", ())[:position], 1):
         if item["class"] == "STAR":
             is_plain = not after_star and is_plain_star(item)
             source, after_star = node["from_table"], True
-            yield source if is_plain and source["type"] != "JOIN" else item, position - at + 1
-        elif at == position:
+            yield source if is_plain and source["type"] != "JOIN" else item, position - index + 1
+        elif index == position:
             yield item, 1

@@ -1,1 +1,1 @@
-"""What a worker does for clients of PostgreSQL: their dialect, their catalogue, and their form of rows."""
+"""Implements PostgreSQL's dialect, system catalog and row formats in the worker."""

@@ -1,4 +1,4 @@
-"""What PostgreSQL's catalogue holds for a caller: the system tables, their views, and nothing about anybody else."""
+"""Emulates PostgreSQL's catalog for one caller: system tables, visible views, and nothing about other users."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.features.sql.postgres.core.types import BY_NAME, BY_OID, PgType, modifi
 from dwd.features.sql.worker.postgres.relations import COLUMNS, INFORMATION
 
 OWNER = "dwd"
-"""It owns everything, and is nobody's account."""
+"""The nominal owner of every catalog object. It is not a real account."""
 _OWNER_OID, _CALLER_OID, _DATABASE_OID, _FIRST_OID = 10, 16_384, 16_385, 1 << 16
 _SCHEMAS = {"pg_catalog": 11, SCHEMA: 2_200, "information_schema": 13_000}
 _CATALOGUE_OIDS = {
@@ -40,7 +40,7 @@ Rows: TypeAlias = Iterator[dict[str, Any]]
 
 
 class Contents:
-    """`settings` are those that the session has changed."""
+    """Generates catalog rows for one session. `settings` holds the values that the session has changed."""
 
     def __init__(self, catalogue: Catalogue, settings: Mapping[str, str], cursors: Sequence[str] = ()) -> None:
         self._user, self._changed, self._cursors = catalogue.user, settings, cursors
@@ -55,58 +55,58 @@ class Contents:
             self._sources[oid] = source
 
     def rows(self, relation: str) -> Rows:
-        """A table of things that do not exist here, such as indexes, has no rows."""
+        """Returns a catalog table's rows. Tables for unsupported features, such as indexes, are empty."""
         makers: dict[str, Callable[[], Rows]] = {
-            "pg_attribute": self._columns,
-            "pg_class": self._relations,
+            "pg_attribute": self._list_columns,
+            "pg_class": self._list_relations,
             "pg_cursors": lambda: ({"name": name} for name in self._cursors),
-            "pg_database": _databases,
-            "pg_description": self._descriptions,
-            "pg_namespace": _schemas,
-            "pg_proc": _functions,
-            "pg_roles": self._roles,
+            "pg_database": _list_databases,
+            "pg_description": self._list_descriptions,
+            "pg_namespace": _list_schemas,
+            "pg_proc": _list_functions,
+            "pg_roles": self._list_roles,
             "pg_settings": self._settings,
-            "pg_tables": lambda: self._relations(Table),
+            "pg_tables": lambda: self._list_relations(Table),
             "pg_tablespace": lambda: iter([_TABLESPACE]),
-            "pg_type": _types,
-            "pg_views": lambda: self._relations(View),
-            f"{INFORMATION}columns": self._columns,
-            f"{INFORMATION}schemata": _schemas,
-            f"{INFORMATION}tables": self._relations,
-            f"{INFORMATION}views": lambda: self._relations(View),
+            "pg_type": _list_types,
+            "pg_views": lambda: self._list_relations(View),
+            f"{INFORMATION}columns": self._list_columns,
+            f"{INFORMATION}schemata": _list_schemas,
+            f"{INFORMATION}tables": self._list_relations,
+            f"{INFORMATION}views": lambda: self._list_relations(View),
         }
         return makers[relation]() if relation in makers else iter(())
 
     def lookup(self, name: str) -> Mapping[str, str]:
-        """Returns one of the small tables in which the dialect's functions look things up. Numbers are text in them."""
+        """Returns a lookup table for the dialect's macros. Numbers are represented as text."""
         pairs: dict[str, Callable[[], Mapping[Any, Any]]] = {
             "facts": lambda: {"user": self._user, "database": DATABASE, "schema": SCHEMA},
             "settings": lambda: {row["name"].lower(): row["setting"] for row in self._settings()},
-            "roles": lambda: {row["oid"]: row["rolname"] for row in self._roles()},
+            "roles": lambda: {row["oid"]: row["rolname"] for row in self._list_roles()},
             "schemas": lambda: {oid: name for name, oid in _SCHEMAS.items()},
             "types": lambda: {oid: kind.spelled for oid, kind in BY_OID.items()} | _PSEUDO_TYPES,
-            "functions": lambda: {row["proname"]: str(row["oid"]) for row in _functions()},
+            "functions": lambda: {row["proname"]: str(row["oid"]) for row in _list_functions()},
             "type_names": lambda: {oid: kind.name for oid, kind in BY_OID.items()},
             "relations": lambda: {
                 **{oid: name for name, oid in _CATALOGUE_OIDS.items()},
                 **{oid: source.name for oid, source in self._sources.items()},
             },
-            "readable": self._readable,
-            "patterns": lambda: {row["oid"]: row["definition"] for row in self._relations(View)},
+            "readable": self._map_readability,
+            "patterns": lambda: {row["oid"]: row["definition"] for row in self._list_relations(View)},
             "comments": lambda: {
-                f"{row['objoid']}.{row['objsubid']}": row["description"] for row in self._descriptions()
+                f"{row['objoid']}.{row['objsubid']}": row["description"] for row in self._list_descriptions()
             },
         }
         return {str(key): value for key, value in pairs[name]().items()}
 
-    def _readable(self) -> dict[str, str]:
+    def _map_readability(self) -> dict[str, str]:
         """Says by name and by oid whether the caller may read a relation."""
-        found: dict[str, str] = dict.fromkeys(COLUMNS, "true")
+        readable: dict[str, str] = dict.fromkeys(COLUMNS, "true")
         for oid, name in self.lookup("relations").items():
-            found[oid] = found[name] = "false" if name in self._unreadable else "true"
-        return found
+            readable[oid] = readable[name] = "false" if name in self._unreadable else "true"
+        return readable
 
-    def _relations(self, kind: type[Table | View] | None = None) -> Rows:
+    def _list_relations(self, kind: type[Table | View] | None = None) -> Rows:
         for oid, source in self._sources.items():
             if kind is None or isinstance(source, kind):
                 pattern = source.pattern if isinstance(source, View) else None
@@ -128,12 +128,12 @@ class Contents:
                     "is_insertable_into": "NO",
                 }
 
-    def _columns(self) -> Rows:
+    def _list_columns(self) -> Rows:
         for oid, source in self._sources.items():
             for number, column in enumerate(source.columns, 1):
-                yield {"attrelid": oid, "table_name": source.name, **_column(column, number)}
+                yield {"attrelid": oid, "table_name": source.name, **_describe_column(column, number)}
 
-    def _descriptions(self) -> Rows:
+    def _list_descriptions(self) -> Rows:
         for oid, source in self._sources.items():
             for number, comment in enumerate((source.comment, *(column.comment for column in source.columns))):
                 if comment:
@@ -144,7 +144,7 @@ class Contents:
                         "description": comment,
                     }
 
-    def _roles(self) -> Rows:
+    def _list_roles(self) -> Rows:
         for oid, name in ((_OWNER_OID, OWNER), (_CALLER_OID, self._user)):
             yield {
                 "oid": oid,
@@ -167,7 +167,7 @@ class Contents:
             }
 
 
-def _column(column: Column, number: int) -> dict[str, Any]:
+def _describe_column(column: Column, number: int) -> dict[str, Any]:
     kind, modifier = type_of(column.type), modifier_of(column.type)
     precision, scale = divmod(modifier - 4, 1 << 16) if modifier > 0 else (None, None)
     return {
@@ -190,7 +190,7 @@ def _column(column: Column, number: int) -> dict[str, Any]:
     }
 
 
-def _databases() -> Rows:
+def _list_databases() -> Rows:
     yield {
         **dict.fromkeys(("datcollate", "datctype"), "C"),
         "oid": _DATABASE_OID,
@@ -204,13 +204,13 @@ def _databases() -> Rows:
     }
 
 
-def _schemas() -> Rows:
+def _list_schemas() -> Rows:
     for name, oid in _SCHEMAS.items():
         named = dict.fromkeys(("nspname", "schema_name"), name)
         yield {**named, "oid": oid, "nspowner": _OWNER_OID, "catalog_name": DATABASE, "schema_owner": OWNER}
 
 
-def _functions() -> Rows:
+def _list_functions() -> Rows:
     """Lists the functions that pg_type names. Drivers recognize types by them."""
     results = {_function_prefix(kind): _ANYARRAY_OID if kind.element else oid for oid, kind in BY_OID.items()}
     for oid, (prefix, ending) in enumerate(product(results, TYPE_FUNCTIONS.values()), _FIRST_FUNCTION_OID):
@@ -231,7 +231,7 @@ def _function_prefix(kind: PgType) -> str:
     return f"{kind.name}_" if separated else kind.name
 
 
-def _types() -> Rows:
+def _list_types() -> Rows:
     arrays = {kind.element.oid: oid for oid, kind in BY_OID.items() if kind.element is not None}
     for oid, kind in BY_OID.items():
         yield {

@@ -36,16 +36,16 @@ class BinaryCopyEncoder:
         return self._rows.select(relation)
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
-        data, at = bytearray(self._rows.encode(batch)), 0
+        data, offset = bytearray(self._rows.encode(batch)), 0
         data[1:5] = (int.from_bytes(data[1:5]) + len(self._header)).to_bytes(4) + self._header
         self._header = b""
-        while at < len(data):
-            data[at] = ord("d")
-            at += 1 + int.from_bytes(data[at + 1 : at + 5])
+        while offset < len(data):
+            data[offset] = ord("d")
+            offset += 1 + int.from_bytes(data[offset + 1 : offset + 5])
         return memoryview(data)
 
     def finish(self) -> bytes:
-        return _message(self._header + _TRAILER)
+        return _encode_copy_data(self._header + _TRAILER)
 
 
 class TextCopyEncoder:
@@ -63,28 +63,30 @@ class TextCopyEncoder:
             )
         self._forced = {index for index, name in enumerate(names) if forced & {"*", name}}
         if self._options.header:
-            self._header = self._lines([pa.array([name], pa.binary()) for name in names], ())
+            self._header = self._encode_lines([pa.array([name], pa.binary()) for name in names], ())
         return self._rows.select(relation)
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         header, self._header = self._header, b""
-        return header + self._lines(self._rows.values(batch), self._forced)
+        return header + self._encode_lines(self._rows.values(batch), self._forced)
 
     def finish(self) -> bytes:
         return self._header
 
-    def _lines(self, columns: list[Values], forced: Collection[int]) -> bytes:
+    def _encode_lines(self, columns: list[Values], forced: Collection[int]) -> bytes:
         options = self._options
         if options.format is CopyFormat.CSV:
             alone = len(columns) == 1
-            fields = [_quoted(one, options, forced=index in forced, alone=alone) for index, one in enumerate(columns)]
+            fields = [
+                _quoted(column, options, forced=index in forced, alone=alone) for index, column in enumerate(columns)
+            ]
         else:
-            fields = [_escaped(one, options.delimiter) for one in columns]
-        lines = _join(*(one.fill_null(options.null.encode()) for one in fields), options.delimiter.encode())
-        return b"".join(_message(line + b"\n") for line in lines.to_pylist())
+            fields = [_escape(column, options.delimiter) for column in columns]
+        lines = _join(*(column.fill_null(options.null.encode()) for column in fields), options.delimiter.encode())
+        return b"".join(_encode_copy_data(line + b"\n") for line in lines.to_pylist())
 
 
-def _escaped(values: Values, delimiter: str) -> Values:
+def _escape(values: Values, delimiter: str) -> Values:
     for sign, letter in {**_ESCAPES, delimiter: _ESCAPES.get(delimiter, delimiter)}.items():
         values = pc.replace_substring(values, sign, "\\" + letter)
     return values
@@ -104,9 +106,9 @@ def _quoted(values: Values, options: CopyOptions, *, forced: bool, alone: bool) 
 
 
 def _join(*pieces: Values) -> Values:
-    """The last piece is the separator."""
+    """Concatenates arrays element by element, using the last argument as the separator."""
     return pc.binary_join_element_wise(*pieces)
 
 
-def _message(data: bytes) -> bytes:
+def _encode_copy_data(data: bytes) -> bytes:
     return b"d" + (len(data) + 4).to_bytes(4) + data

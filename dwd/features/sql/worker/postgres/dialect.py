@@ -1,4 +1,4 @@
-"""Has a statement of a PostgreSQL client checked, and binds the functions and catalogue tables that it names."""
+"""Validates a PostgreSQL client's statement, and binds the functions and catalog tables that it references."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".
 
 
 def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
-    """Returns the statement as it may run, and what turns a byte offset into its text into the caller's position."""
+    """Returns the executable statement, and a function that maps its byte offsets to the caller's positions."""
     rewriting = Rewriter(query.statement)
     text = edited(query.statement.text, rewriting.edits)
     # The guard lets a refused function pass only if it is replaced for this very query.
@@ -51,13 +51,13 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         if len(path) > 1:
             connection.execute(f"CREATE SCHEMA IF NOT EXISTS {identifier(path[0])}")
             connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
-    reads = tuple(_with_lists(read, query.statement.parameters.values()) for read in checked.reads)
+    reads = tuple(_parse_list_parameters(read, query.statement.parameters.values()) for read in checked.reads)
     return replace(checked, reads=reads), lambda offset: original(checked.position(offset))
 
 
 @contextmanager
 def relocating(text: str, edits: Sequence[Edit]) -> Iterator[Callable[[int], int]]:
-    """Gives what turns a position in the edited text into one before the edits, and applies it to errors."""
+    """Yields a function that maps edited positions to original ones, and applies it to any DwError raised."""
 
     def original(place: int) -> int:
         return origin(text, edits, len(text[: place - 1].encode())) + 1
@@ -70,17 +70,17 @@ def relocating(text: str, edits: Sequence[Edit]) -> Iterator[Callable[[int], int
         raise
 
 
-def _with_lists(read: Read, parameters: Collection[Value]) -> Read:
-    """Drivers such as psycopg send a list of strings without a type, as the text `{a,b}`."""
+def _parse_list_parameters(read: Read, parameters: Collection[Value]) -> Read:
+    """Parses `{a,b}` parameters into lists. Drivers such as psycopg send untyped string lists that way."""
 
     def listed(value: Value) -> tuple[str, ...]:
         with suppress(ValueError):
-            if isinstance(value, str) and value in parameters and None not in (found := elements_of(value)):
-                return tuple(map(str, found))
+            if isinstance(value, str) and value in parameters and None not in (items := elements_of(value)):
+                return tuple(map(str, items))
         return ()
 
     patterns = () if read.patterns[1:] else listed(read.patterns[0])
     if len(patterns) > PATTERNS_MAX:
         raise Failure.INVALID_READ.error(f"read() takes a list of at most {PATTERNS_MAX} patterns")
-    lists = {name: found for name in ("names", "nullstr") if (found := listed(read.options.get(name)))}
+    lists = {name: items for name in ("names", "nullstr") if (items := listed(read.options.get(name)))}
     return replace(read, patterns=patterns or read.patterns, options={**read.options, **lists})

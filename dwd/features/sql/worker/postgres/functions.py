@@ -33,12 +33,12 @@ def _oid_in(variable: LiteralString) -> LiteralString:
 
 
 def _oid_or_error(*variables: LiteralString) -> LiteralString:
-    found = ", ".join(_oid_in(variable) for variable in variables)
-    return f"coalesce(try_cast(a AS BIGINT), {found}, error(a || ' does not exist'))"
+    lookups = ", ".join(_oid_in(variable) for variable in variables)
+    return f"coalesce(try_cast(a AS BIGINT), {lookups}, error(a || ' does not exist'))"
 
 
 def _name_or_oid(*variables: LiteralString) -> LiteralString:
-    """Only the value tells whether an expression gives an oid or a name. Each becomes the other."""
+    """Returns SQL that converts a name to its oid, or an oid to its name, depending on the value."""
     name = f"getvariable('{variables[0]}')[a::VARCHAR]"
     return f"CASE WHEN try_cast(a AS BIGINT) IS NULL THEN {_oid_or_error(*variables)}::VARCHAR ELSE {name} END"
 

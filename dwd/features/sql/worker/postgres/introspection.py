@@ -1,4 +1,4 @@
-"""Edits the forms with which drivers read the catalogue.
+"""Rewrites the SQL idioms that drivers use to read the catalog.
 
 It runs before the dialect. Invariants: an edit holds no value, and the guard checks the edited text.
 """
@@ -24,11 +24,13 @@ _LITERALS = frozenset({Kind.STRING, Kind.PARAMETER})
 
 
 def check_with_introspection(query: Query) -> tuple[Checked, Callable[[int], int]]:
-    """Does what `check_postgres` does, after the edits."""
+    """Rewrites catalog idioms, and then validates the statement with `check_postgres`."""
     describes = query.statement.mode is Mode.DESCRIBE and not query.statement.parameters
     reads = read_placeholders(query.statement.text) if describes else []
     forms = _Forms(query.statement.text).edits()
-    edits = sorted([*reads, *(one for one in forms if not any(read.start <= one.start < read.end for read in reads))])
+    edits = sorted(
+        [*reads, *(edit for edit in forms if not any(read.start <= edit.start < read.end for read in reads))]
+    )
     text = edited(query.statement.text, edits)
     with relocating(text, edits) as original:
         checked, inner = check_postgres(replace(query, statement=replace(query.statement, text=text)))
@@ -51,21 +53,21 @@ class _Forms:
             if token.word == "(":
                 opened.append(index)
             elif token.word == ")" and opened:
-                yield from self._cast_call(opened.pop(), index)
+                yield from self._rewrite_cast_call(opened.pop(), index)
             elif (
                 token.word == "::"
                 and self._at(index - 1).name
                 and self._at(self._path_start(index - 1) - 1).word != "::"
             ):
-                yield from self._cast_of_column(index)
+                yield from self._rewrite_column_cast(index)
             elif token.name in TYPE_FUNCTIONS and "pg_type" in names:
-                yield from self._function_column(index)
+                yield from self._rewrite_function_column(index)
             elif token.word == "*" and self._at(index - 1).word == "distinct" and "typeinfo_tree" in names:
                 # asyncpg looks array types up with this query, and would look up bigint[] for it without end.
                 # The column is always NULL, because there are no composite types.
                 yield Edit(token.end, token.end, " REPLACE (attrtypoids::VARCHAR[] AS attrtypoids)")
 
-    def _cast_call(self, opening: int, closing: int) -> Iterator[Edit]:
+    def _rewrite_cast_call(self, opening: int, closing: int) -> Iterator[Edit]:
         """CAST(x AS regclass) becomes the call that the dialect makes of x::regclass."""
         cast, kind, keyword = self._at(opening - 1), self._at(closing - 1), self._at(self._path_start(closing - 1) - 1)
         if cast.word == "cast" and keyword.word == "as" and kind.name in NAMES_OF_OIDS:
@@ -73,7 +75,7 @@ class _Forms:
             yield Edit(cast.start, cast.end, f"{kind.name}_{'oid' if is_name else 'name'}")
             yield Edit(keyword.start, kind.end)
 
-    def _cast_of_column(self, index: int) -> Iterator[Edit]:
+    def _rewrite_column_cast(self, index: int) -> Iterator[Edit]:
         cast, last = self._at(index), self._path_end(index + 1)
         kind, first, second = self._at(last), self._at(last + 1), self._at(last + 2)
         start = self._at(self._path_start(index - 1)).start
@@ -89,12 +91,12 @@ class _Forms:
         is_cast = self._at(index).kind in _LITERALS and self._at(index + 1).word == "::"
         return self._at(self._path_end(index + 2)).name if is_cast else ""
 
-    def _function_column(self, index: int) -> Iterator[Edit]:
+    def _rewrite_function_column(self, index: int) -> Iterator[Edit]:
         """A column such as typreceive shows a function's name, but compares with numbers as its oid."""
         start = self._path_start(index)
         sides = ((start - 1, start - 2), (index + 1, self._path_end(index + 2)))
-        others = [self._at(other) for sign, other in sides if self._at(sign).word in _EQUALITY]
-        if self._at(index + 1).word != "::" and any(one.kind is Kind.NUMBER or one.name == "oid" for one in others):
+        others = [self._at(operand) for sign, operand in sides if self._at(sign).word in _EQUALITY]
+        if self._at(index + 1).word != "::" and any(peer.kind is Kind.NUMBER or peer.name == "oid" for peer in others):
             yield Edit(self._at(start).start, self._at(start).start, " regproc_number(")
             yield Edit(self._at(index).end, self._at(index).end, ")")
 

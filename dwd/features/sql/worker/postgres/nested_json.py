@@ -21,23 +21,24 @@ def unquoted(text: str, kind: DuckDBPyType) -> str:
 
 
 def _written(value: object, kind: DuckDBPyType) -> str:
-    """A number comes as its digits in bytes, and an object as a tuple of pairs."""
+    """Serializes a parsed JSON value, in which numbers are bytes and objects are tuples of pairs."""
     if isinstance(value, bytes):
         return value.decode()
     if isinstance(value, list):
-        return "[" + ",".join(_written(one, _child(kind, at, "")) for at, one in enumerate(value)) + "]"
+        return "[" + ",".join(_written(item, _child_type(kind, index, "")) for index, item in enumerate(value)) + "]"
     if isinstance(value, tuple):
         pairs = (
-            f"{_written(name, VARCHAR)}:{_written(one, _child(kind, at, name))}" for at, (name, one) in enumerate(value)
+            f"{_written(name, VARCHAR)}:{_written(item, _child_type(kind, index, name))}"
+            for index, (name, item) in enumerate(value)
         )
         return "{" + ",".join(pairs) + "}"
     return value if isinstance(value, str) and str(kind) == "JSON" else json.dumps(value, ensure_ascii=False)
 
 
-def _child(kind: DuckDBPyType, position: int, name: str) -> DuckDBPyType:
+def _child_type(kind: DuckDBPyType, position: int, name: str) -> DuckDBPyType:
     child: Any = None
     if kind.id == "union":
         child = dict(kind.children).get(name)
-    elif (at := {"list": 0, "array": 0, "map": 1, "struct": position, "tuple": position}.get(kind.id)) is not None:
-        child = kind.children[at][1]
+    elif (index := {"list": 0, "array": 0, "map": 1, "struct": position, "tuple": position}.get(kind.id)) is not None:
+        child = kind.children[index][1]
     return child if isinstance(child, DuckDBPyType) else VARCHAR

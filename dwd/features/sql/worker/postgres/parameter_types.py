@@ -1,4 +1,4 @@
-"""Infers the types of parameters that a client has left open. Drivers such as asyncpg encode values by them.
+"""Infers the types of parameters that a client has left untyped. Drivers such as asyncpg encode values by them.
 
 As in PostgreSQL, a parameter has the type to which it is cast, or that of the expression with which it is compared or
 combined. The argument of a function has the first common type that the function takes.
@@ -27,7 +27,7 @@ _SAME_TYPE = frozenset({"+", "-", "*", "/", "//", "%", "greatest", "least", "nul
 _OWN_CASTS = frozenset({"oid", "jsonb"})
 """DuckDB lacks these types, or takes them for others."""
 _FLOAT = re.compile(rb"float\b", re.IGNORECASE)
-"""To PostgreSQL it is a double."""
+"""Matches the type name `float`, which means double precision in PostgreSQL."""
 
 _Position: TypeAlias = Callable[[int], int]
 _Hint: TypeAlias = tuple[Node, Node | PgType, bool]
@@ -35,7 +35,7 @@ _Hint: TypeAlias = tuple[Node, Node | PgType, bool]
 
 
 def inferred_types(query: Query, checked: Checked) -> dict[str, PgType]:
-    """Returns types only where a PostgreSQL client asks for a description. Parameters that stay text are left out."""
+    """Infers parameter types for a PostgreSQL Describe request. Parameters that remain text are omitted."""
     statement = query.statement
     declared = {str(number) for number, oid in enumerate(statement.parameter_oids, 1) if oid}
     wanted = set(checked.parameters) - statement.parameters.keys() - declared
@@ -58,7 +58,9 @@ def with_types(checked: Checked, position: _Position, types: Mapping[str, PgType
         if token.kind is Kind.PARAMETER and token.text[1:] in types
     ]
     text = edited(checked.text, edits)
-    return replace(checked, text=text), lambda at: position(len(checked.text[: origin(text, edits, at)].encode()))
+    return replace(checked, text=text), lambda offset: position(
+        len(checked.text[: origin(text, edits, offset)].encode())
+    )
 
 
 class _Inference:
@@ -67,51 +69,54 @@ class _Inference:
         self._types: dict[str, PgType] = {}
 
     def types(self) -> dict[str, PgType]:
-        order = sorted(self._tree.scopes.order, key=lambda one: one[0].get("class") != "CAST")
+        order = sorted(self._tree.scopes.order, key=lambda entry: entry[0].get("class") != "CAST")
         for node, place in order:
-            for use, source, is_array in _hints(node):
-                if self._is_open(use) and (kind := self._kind_of(source)):
+            for use, source, is_array in _find_hints(node):
+                if self._is_untyped(use) and (kind := self._resolve_type(source)):
                     kind = BY_NAME.get(f"_{kind.name}", TEXT) if is_array else kind
                     if function_name(node) not in _SAME_TYPE or self._fits(use, kind, node, place.parents):
                         self._types[use["identifier"]] = kind
         for node, place in order:
-            for use in filter(self._is_open, operands(node) if "function_name" in node else ()):
+            for use in filter(self._is_untyped, operands(node) if "function_name" in node else ()):
                 fitting = (kind for kind in _COMMON if self._fits(use, kind, node, place.parents))
                 self._types[use["identifier"]] = next(fitting, TEXT)
         return self._types
 
-    def _is_open(self, node: Node) -> bool:
+    def _is_untyped(self, node: Node) -> bool:
         return _is_parameter(node) and node["identifier"] in self._wanted and node["identifier"] not in self._types
 
-    def _kind_of(self, source: Node | PgType) -> PgType | None:
+    def _resolve_type(self, source: Node | PgType) -> PgType | None:
         if isinstance(source, PgType):
             return source
         name = self._type_of(source, self._types)
-        written = (one["query_location"] for one in nodes(source.get("type_expr", {})) if "query_location" in one)
-        if name.startswith("FLOAT") and any(_FLOAT.match(self._text, at) for at in written):
+        written = (part["query_location"] for part in nodes(source.get("type_expr", {})) if "query_location" in part)
+        if name.startswith("FLOAT") and any(_FLOAT.match(self._text, offset) for offset in written):
             name = name.replace("FLOAT", "DOUBLE")
         kind = type_of(name) if name else None
         return TEXT if kind is JSON and name != JSON.duckdb else kind
 
     def _fits(self, use: Node, kind: PgType, call: Node, parents: tuple[Node, ...]) -> bool:
-        """A comparison around the call has to bind too: in `modified > now() - $1`, only an interval fits."""
-        around = (one for one in parents[-1:] if one["class"] in {"COMPARISON", "BETWEEN"})
-        node = next((one for one in around if function_name(call) == "-"), call)
+        """Returns whether the call binds with the parameter typed as `kind`.
+
+        A comparison around a subtraction must bind too: in `modified > now() - $1`, only an interval fits.
+        """
+        around = (parent for parent in parents[-1:] if parent["class"] in {"COMPARISON", "BETWEEN"})
+        node = next((parent for parent in around if function_name(call) == "-"), call)
         return bool(self._type_of(node, {**self._types, use["identifier"]: kind}))
 
     def _type_of(self, node: Node, types: Mapping[str, PgType]) -> str:
-        def typed(one: Node) -> Node | None:
-            kind = types.get(one.get("identifier", ""))
+        def typed(part: Node) -> Node | None:
+            kind = types.get(part.get("identifier", ""))
             # Some functions refuse NULL while they are bound, such as round() for its digits.
             return cast(constant(1 if kind.category == "N" else None), kind.duckdb) if kind else None
 
         return self._tree.type_of(mapped(node, typed))
 
 
-def _hints(node: Node) -> Iterator[_Hint]:
+def _find_hints(node: Node) -> Iterator[_Hint]:
     kind = node.get("type")
     if kind == "OPERATOR_CAST":
-        written = [one.get("type_name", "").lower() for one in nodes(node.get("type_expr", {}))]
+        written = [part.get("type_name", "").lower() for part in nodes(node.get("type_expr", {}))]
         own = next((BY_NAME[name] for name in written if name in _OWN_CASTS), None)
         yield node["child"], own or node, own is not None and "list" in written
     elif kind == "LIMIT_MODIFIER":
@@ -124,21 +129,21 @@ def _hints(node: Node) -> Iterator[_Hint]:
         for selected in node["subquery"]["node"].get("select_list", ()):
             if function_name(selected) == "unnest":
                 yield from ((array, node["child"], True) for array in arguments(selected))
-    yield from ((condition, BY_NAME["bool"], False) for condition in _conditions(node))
-    peers = _peers(node)
-    are_rows = all(function_name(one) == "row" for one in peers)
+    yield from ((condition, BY_NAME["bool"], False) for condition in _find_conditions(node))
+    peers = _find_peers(node)
+    are_rows = all(function_name(part) == "row" for part in peers)
     for group in zip(*map(arguments, peers), strict=False) if are_rows else [peers]:
-        if peer := next((one for one in group if not _is_parameter(one)), None):
-            yield from ((one, peer, False) for one in group)
+        if peer := next((part for part in group if not _is_parameter(part)), None):
+            yield from ((part, peer, False) for part in group)
 
 
-def _conditions(node: Node) -> list[Node]:
+def _find_conditions(node: Node) -> list[Node]:
     if node.get("class") == "CONJUNCTION" or node.get("type") == "OPERATOR_NOT":
         return list(node["children"])
     return [node[field] for field in ("where_clause", "having", "when_expr", "condition") if field in node]
 
 
-def _peers(node: Node) -> list[Node]:
+def _find_peers(node: Node) -> list[Node]:
     """Returns the expressions below a node that share one type."""
     match node.get("class"):
         case "COMPARISON":

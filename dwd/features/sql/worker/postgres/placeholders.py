@@ -31,12 +31,12 @@ _NO_COLUMNS = frozenset({"current_date", "current_time", "current_timestamp", "l
 
 def read_placeholders(text: str) -> list[Edit]:
     """Replaces each read() that has parameters by a subquery with a NULL column for each name in the text."""
-    found = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
-    calls = [call for call in _reads(found) if any(token.kind is Kind.PARAMETER for token in call)]
+    lexemes = [token for token in tokens(text) if token.kind is not Kind.COMMENT]
+    calls = [call for call in _find_read_calls(lexemes) if any(token.kind is Kind.PARAMETER for token in call)]
     if not 0 < len(calls) <= READS_MAX:
         return []
     # A name that first stands behind AS or a bracket is an alias, which a column would hide from GROUP BY.
-    before = {token.name: earlier.word for earlier, token in reversed(list(pairwise(found))) if token.name}
+    before = {token.name: earlier.word for earlier, token in reversed(list(pairwise(lexemes))) if token.name}
     names = [name for name, word in before.items() if word not in {"as", ")"} and name not in _NO_COLUMNS]
     columns, edits = ", ".join(f"NULL AS {identifier(name)}" for name in names), []
     for call in calls:
@@ -46,7 +46,7 @@ def read_placeholders(text: str) -> list[Edit]:
 
 
 def require_named_columns(checked: Checked) -> None:
-    """A star would list the columns of a placeholder."""
+    """Rejects `*`, which would expand to a placeholder's made-up columns."""
     if any(node.get("class") == "STAR" for node in nodes(checked.tree)):
         message = "the columns of read() are unknown until its parameters have values"
         hint = "name and cast the columns, as in SELECT id::bigint FROM read($1), or query a view"
@@ -56,17 +56,17 @@ def require_named_columns(checked: Checked) -> None:
 def with_numbers(checked: Checked) -> Checked:
     """Gives a value to digits and fractions, as in round(x, $1). The type of the result does not depend on it."""
     calls = [node for node in nodes(checked.tree) if function_name(node) in _CONSTANT_FROM]
-    needed = [one for call in calls for one in arguments(call)[_CONSTANT_FROM[function_name(call)] :]]
-    names = {node["identifier"] for one in needed for node in nodes(one) if node.get("class") == "PARAMETER"}
+    needed = [part for call in calls for part in arguments(call)[_CONSTANT_FROM[function_name(call)] :]]
+    names = {node["identifier"] for part in needed for node in nodes(part) if node.get("class") == "PARAMETER"}
     return replace(checked, values={**checked.values, **dict.fromkeys(names, 1)})
 
 
-def _reads(found: Sequence[Token]) -> Iterator[Sequence[Token]]:
+def _find_read_calls(lexemes: Sequence[Token]) -> Iterator[Sequence[Token]]:
     start = depth = 0
-    for index, (earlier, token) in enumerate(pairwise(found)):
+    for index, (earlier, token) in enumerate(pairwise(lexemes)):
         if depth:
             depth += (token.word == "(") - (token.word == ")")
             if not depth:
-                yield found[start : index + 2]
+                yield lexemes[start : index + 2]
         elif (earlier.name, token.word) == ("read", "("):
             start, depth = index, 1

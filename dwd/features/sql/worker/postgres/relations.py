@@ -1,6 +1,6 @@
 """The tables of pg_catalog and information_schema that clients read, with their columns.
 
-A column is written as NAME:TYPE. Where a row says nothing of it, it holds its type's blank.
+A column is written as NAME:TYPE. A row that omits it gets the type's default.
 
 Source: PostgreSQL 15 manual, "System Catalogs" and "The Information Schema". Columns that no client reads are left out.
 """

@@ -1,4 +1,4 @@
-"""Edits the few forms that PostgreSQL's clients write and DuckDB does not read.
+"""Rewrites the PostgreSQL syntax that DuckDB cannot parse.
 
 Invariants: an edit holds only constants, never a value. The guard checks the edited text, so no edit is trusted.
 """
@@ -39,17 +39,17 @@ class Rewriter:
         self._partners = _partners(self._tokens)
         self.values = dict(statement.parameters)
         self.names = {token.name for token in self._tokens}
-        """All that the edited text may call."""
+        """The names of all functions that the edited text may call."""
         if "format" in self.names:
             self.names.add("quote_ident")  # for %I
-        self._aliases = {one.name for index, one in enumerate(self._tokens) if self._at(index + 1).word != "."}
+        self._aliases = {token.name for index, token in enumerate(self._tokens) if self._at(index + 1).word != "."}
         """A schema's name that also stands alone is an alias, and hides the schema's tables."""
         self.edits: list[Edit] = []
-        for edit in sorted(self._edits()):
+        for edit in sorted(self._find_edits()):
             if not self.edits or edit.start >= self.edits[-1].end:
                 self.edits.append(edit)
 
-    def _edits(self) -> Iterator[Edit]:
+    def _find_edits(self) -> Iterator[Edit]:
         clauses = [""]
         for index, token in enumerate(self._tokens):
             word = token.word
@@ -60,27 +60,27 @@ class Rewriter:
             elif word == "select" or (word in _CLAUSES and clauses[-1]):  # trim(x FROM y) has no clauses
                 clauses[-1] = word
             if token.kind is Kind.PARAMETER:
-                yield from self._parameter(index)
+                yield from self._rewrite_parameter(index)
             elif word in {"->", "#"} and self._is_translated:
-                yield from self._json_operator(index)
+                yield from self._rewrite_json_operator(index)
             elif word == "::":
-                yield from self._cast(index)
+                yield from self._rewrite_cast(index)
             elif word == "string_to_array" and clauses[-1] == "from" and self._at(index - 1).word in {"from", ","}:
                 # A function among the tables is a table of one row.
                 if (end := self._partners.get(index + 1)) is not None:
                     yield Edit(token.start, token.start, "unnest([")
                     yield Edit(self._at(end).end, self._at(end).end, "])")
             else:
-                yield from self._name(index)
+                yield from self._rewrite_name(index)
                 yield from self._rewrite_array_literal(index)
 
-    def _name(self, index: int) -> Iterator[Edit]:
+    def _rewrite_name(self, index: int) -> Iterator[Edit]:
         token, following = self._at(index), self._at(index + 1)
         if token.word == "operator" and following.word == "(" and self._at(index + 2).name == "pg_catalog":
             if (end := self._partners.get(index + 1)) is not None:
                 yield Edit(token.start, self._at(index + 3).end, " ")
                 yield Edit(self._at(end).start, self._at(end).end, " ")
-        elif token.word == "collate" and (last := self._at(self._unqualified(index + 1))).name == "default":
+        elif token.word == "collate" and (last := self._at(self._skip_schema(index + 1))).name == "default":
             yield Edit(token.start, last.end, " ")
         elif following.word == "." and token.name in {"pg_catalog", "information_schema"}:
             is_call = self._at(index + 3).word == "("
@@ -88,9 +88,9 @@ class Rewriter:
                 is_table = token.name == "information_schema" and not is_call
                 yield Edit(token.start, following.end, f" {INFORMATION_SCHEMA}." if is_table else " ")
 
-    def _cast(self, index: int) -> Iterator[Edit]:
+    def _rewrite_cast(self, index: int) -> Iterator[Edit]:
         """A name that is cast to regclass becomes its oid, and an oid becomes its name."""
-        cast, kind = self._at(index), self._at(self._unqualified(index + 1))
+        cast, kind = self._at(index), self._at(self._skip_schema(index + 1))
         if kind.name == "name":
             yield Edit(kind.start, kind.end, "VARCHAR")
         elif kind.name == "jsonb" and not self._is_translated:
@@ -99,7 +99,7 @@ class Rewriter:
             is_name = self._at(index - 1).kind in {Kind.STRING, Kind.PARAMETER}
             function = f"{kind.name}_{'oid' if is_name else 'name'}"
             self.names.add(function)
-            start = self._at(self._operand(index - 1)).start
+            start = self._at(self._find_operand_start(index - 1)).start
             yield Edit(start, start, f" {function}(")
             yield Edit(cast.start, kind.end, ")")
 
@@ -115,15 +115,18 @@ class Rewriter:
                     yield from (Edit(token.start + edge, token.start + edge, '"') for edge in element.span())
             yield Edit(token.end - 2, token.end, "]'" if self._at(index + 1).word == "::" else "]'::VARCHAR[]")
 
-    def _json_operator(self, index: int) -> Iterator[Edit]:
-        """DuckDB gives -> the lowest precedence, and cannot read #>. It reads other names as PostgreSQL reads these."""
+    def _rewrite_json_operator(self, index: int) -> Iterator[Edit]:
+        """Renames JSON operators so that they parse as in PostgreSQL.
+
+        DuckDB gives -> the lowest precedence, and cannot parse #>.
+        """
         token = self._at(index)
         for written, name in (("->", "~>"), ("#>>", "~/>>"), ("#>", "~/>")):
             if self._statement.text.startswith(written, token.start) and self._at(index - 1).word != "<":
                 yield Edit(token.start, token.start + len(written), f" {name} ")
                 return
 
-    def _parameter(self, index: int) -> Iterator[Edit]:
+    def _rewrite_parameter(self, index: int) -> Iterator[Edit]:
         """Casts a parameter to its declared type, so that a description of the result holds for any value."""
         token, oids = self._at(index), self._statement.parameter_oids
         name = token.text[1:]
@@ -144,10 +147,10 @@ class Rewriter:
     def _is_array(self, index: int) -> bool:
         """Returns whether the token stands where only an array can: in ANY or ALL, or before a cast to one."""
         if self._at(index + 1).word == "::":
-            return self._at(self._unqualified(index + 2) + 1).word == "["
+            return self._at(self._skip_schema(index + 2) + 1).word == "["
         return self._at(index - 2).word in {"any", "all"} and self._partners.get(index - 1) == index + 1
 
-    def _operand(self, index: int) -> int:
+    def _find_operand_start(self, index: int) -> int:
         """Returns the first token of the operand that ends with this one."""
         while True:
             if self._at(index).word in {")", "]"}:
@@ -158,7 +161,7 @@ class Rewriter:
                 return index
             index -= 2
 
-    def _unqualified(self, index: int) -> int:
+    def _skip_schema(self, index: int) -> int:
         return index + 2 if self._at(index).name == "pg_catalog" and self._at(index + 1).word == "." else index
 
 
@@ -167,17 +170,17 @@ def token_at(found: list[Token], index: int) -> Token:
 
 
 def _needs_cast(kind: PgType, value: Value) -> bool:
-    """Text stays as open as a literal. A cast to DECIMAL would round a number."""
+    """Returns whether a parameter needs a cast. Text stays untyped, and a cast to DECIMAL would round."""
     scalar = kind.element or kind
     if scalar.duckdb == "VARCHAR":
         return False
     return value is None or not (scalar.name == "numeric" or type(value) is _EXACT.get(kind.name))
 
 
-def _partners(found: list[Token]) -> dict[int, int]:
+def _partners(lexemes: list[Token]) -> dict[int, int]:
     """Returns for each bracket the one that closes or opens it."""
     partners, opened = {}, []
-    for index, token in enumerate(found):
+    for index, token in enumerate(lexemes):
         if token.word in {"(", "["}:
             opened.append(index)
         elif token.word in {")", "]"} and opened:

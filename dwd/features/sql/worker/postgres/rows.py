@@ -47,8 +47,8 @@ class PostgresEncoder:
         self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = spread(self._binary, len(self._kinds))
-        each = zip(map(_flat, columns_of(relation), relation.types), self._types, self._binary, strict=True)
-        return relation.project(*(_selected(column, str(kind), binary=binary) for column, kind, binary in each))
+        each = zip(map(_flatten, columns_of(relation), relation.types), self._types, self._binary, strict=True)
+        return relation.project(*(_prepare(column, str(kind), binary=binary) for column, kind, binary in each))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
@@ -62,21 +62,21 @@ class PostgresEncoder:
     def values(self, batch: pa.RecordBatch) -> list[Values]:
         """Returns the bytes of each value, column by column."""
         each = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
-        return [_written(_restored(column, source), kind, binary=binary) for column, source, kind, binary in each]
+        return [_written(_restore_json(column, source), kind, binary=binary) for column, source, kind, binary in each]
 
     def finish(self) -> bytes:
         return b""
 
 
-def _flat(column: Expression, kind: DuckDBPyType) -> Expression:
-    """A nested value becomes JSON. What is JSON already stays as it is, because DuckDB would round its numbers."""
+def _flatten(column: Expression, kind: DuckDBPyType) -> Expression:
+    """Converts a nested value to JSON. Existing JSON is preserved, because DuckDB would round its numbers."""
     if not _is_nested(kind):
         return column
     return call("to_json", column.cast(with_strings(kind)) if _holds_json(kind) else column)
 
 
-def _restored(values: Values, kind: DuckDBPyType) -> Values:
-    """Completes what `_flat` began. NaN and the infinities become strings, as in PostgreSQL's JSON."""
+def _restore_json(values: Values, kind: DuckDBPyType) -> Values:
+    """Restores JSON embedded in nested values, and quotes NaN and infinities as PostgreSQL does."""
     if not _is_nested(kind):
         return values
     if _holds_json(kind):
@@ -92,28 +92,28 @@ def _holds_json(kind: DuckDBPyType) -> bool:
     return str(with_strings(kind)) != str(kind)
 
 
-def _selected(column: Expression, source: str, *, binary: bool) -> Expression:
-    """Returns what DuckDB computes of a column, whose type in DuckDB is `source`."""
+def _prepare(column: Expression, source: str, *, binary: bool) -> Expression:
+    """Returns the expression that prepares a column of DuckDB type `source` for encoding."""
     kind = type_of(source)
     if kind.element is not None:
-        element = _selected(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
+        element = _prepare(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
         return call("list_transform", column, LambdaExpression("element", element))
     value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
     if not binary or kind.name in _FROM_TEXT:
-        text = _AS_TEXT.get(kind.name, _text)(value)
+        text = _AS_TEXT.get(kind.name, _to_text)(value)
         for pattern, replacement in corrections(source):
             text = call("regexp_replace", text, pattern, replacement, "g")
         return text
     if kind.name == "uuid":
-        return call("unhex", call("replace", _text(value), "-", ""))
-    return _text(value) if kind.name == "json" else value
+        return call("unhex", call("replace", _to_text(value), "-", ""))
+    return _to_text(value) if kind.name == "json" else value
 
 
 def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
     """Returns the bytes of each value."""
     if kind.element is not None:
         elements = iter(_written(pc.list_flatten(values), kind.element, binary=binary).to_pylist())
-        write = _binary_array if binary else _text_array
+        write = _encode_binary_array if binary else _encode_text_array
         sizes = pc.list_value_length(values).to_pylist()
         return pa.array(
             [None if n is None else write(list(islice(elements, n)), kind.element) for n in sizes], pa.binary()
@@ -125,9 +125,9 @@ def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
     if kind.name == "bool":
         values = values.cast(pa.int8())
     elif kind.name == "date":
-        values = _since_2000(values.view(pa.int32()), EPOCH_DAYS)
+        values = _shift_epoch(values.view(pa.int32()), EPOCH_DAYS)
     elif kind.name.startswith("timestamp"):
-        values = _since_2000(values.view(pa.int64()), EPOCH_MICROSECONDS)
+        values = _shift_epoch(values.view(pa.int64()), EPOCH_MICROSECONDS)
     return pc.if_else(values.is_valid(), _big_endian(values), pa.scalar(None, pa.binary()))
 
 
@@ -143,8 +143,11 @@ def _big_endian(numbers: Values) -> Values:
     return pa.Array.from_buffers(pa.binary(width), len(numbers), [None, pa.py_buffer(swapped)]).cast(pa.binary())
 
 
-def _since_2000(counts: Values, epoch: int) -> Values:
-    """DuckDB's infinities are the largest number and its negative. PostgreSQL's are the largest and the smallest."""
+def _shift_epoch(counts: Values, epoch: int) -> Values:
+    """Shifts dates or timestamps to PostgreSQL's epoch, 2000-01-01.
+
+    Negative infinity is the negated maximum in DuckDB, but the minimum integer in PostgreSQL.
+    """
     largest = (1 << counts.type.bit_width - 1) - 1
     late, early = pc.equal(counts, pa.scalar(largest)), pc.equal(counts, pa.scalar(-largest))
     shift = pc.if_else(late, 0, pc.if_else(early, 1, epoch)).cast(counts.type)
@@ -158,23 +161,23 @@ def _numeric(text: str) -> bytes:
     whole, _, fraction = text.lstrip("-").partition(".")
     before, after = -(-len(whole) // 4), -(-len(fraction) // 4)
     padded = whole.rjust(4 * before, "0") + fraction.ljust(4 * after, "0")
-    digits = [int(padded[at : at + 4]) for at in range(0, len(padded), 4)]
+    digits = [int(padded[start : start + 4]) for start in range(0, len(padded), 4)]
     sign = NUMERIC_NEGATIVE if text.startswith("-") else 0
     return struct.pack(f"!HhHH{len(digits)}H", len(digits), before - 1, sign, len(fraction), *digits)
 
 
-def _interval(text: str) -> bytes:
-    found = _INTERVAL.fullmatch(text)
-    if found is None:
+def _encode_interval(text: str) -> bytes:
+    match = _INTERVAL.fullmatch(text)
+    if match is None:
         raise Failure.OUT_OF_RANGE.error(
             "an interval cannot be represented in the binary format", hint="cast it to text"
         )
-    years, months, days, sign, hours, minutes, seconds, fraction = found.groups("0")
+    years, months, days, sign, hours, minutes, seconds, fraction = match.groups("0")
     microseconds = ((int(hours) * 60 + int(minutes)) * 60 + int(seconds)) * 1_000_000 + int(fraction.ljust(6, "0"))
     return struct.pack("!qii", -microseconds if sign == "-" else microseconds, int(days), 12 * int(years) + int(months))
 
 
-def _text_array(elements: list[bytes | None], _kind: PgType) -> bytes:
+def _encode_text_array(elements: list[bytes | None], _kind: PgType) -> bytes:
     return b"{%s}" % b",".join(b"NULL" if element is None else _quoted(element) for element in elements)
 
 
@@ -184,28 +187,28 @@ def _quoted(element: bytes) -> bytes:
     return b'"%s"' % element.replace(b"\\", b"\\\\").replace(b'"', b'\\"')
 
 
-def _binary_array(elements: list[bytes | None], kind: PgType) -> bytes:
+def _encode_binary_array(elements: list[bytes | None], kind: PgType) -> bytes:
     if not elements:
         return struct.pack("!iiI", 0, 0, kind.oid)
     head = struct.pack("!iiIii", 1, None in elements, kind.oid, len(elements), 1)
-    return head + b"".join(_NULL if one is None else len(one).to_bytes(4) + one for one in elements)
+    return head + b"".join(_NULL if item is None else len(item).to_bytes(4) + item for item in elements)
 
 
-def _text(value: Expression) -> Expression:
+def _to_text(value: Expression) -> Expression:
     return value.cast(VARCHAR)
 
 
-def _float(value: Expression) -> Expression:
-    finite = call("regexp_replace", _text(value), r"\.0$", "")
-    infinite = call("replace", _text(value), "inf", "Infinity")
+def _format_float(value: Expression) -> Expression:
+    finite = call("regexp_replace", _to_text(value), r"\.0$", "")
+    infinite = call("replace", _to_text(value), "inf", "Infinity")
     return choose(call("isnan", value), "NaN", choose(call("isinf", value), infinite, finite))
 
 
 _AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {
-    "bool": lambda value: call("regexp_extract", _text(value), "."),
+    "bool": lambda value: call("regexp_extract", _to_text(value), "."),
     "bytea": lambda value: call("||", "\\x", call("lower", call("hex", value))),
-    "float4": _float,
-    "float8": _float,
+    "float4": _format_float,
+    "float8": _format_float,
 }
-_FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _numeric, "interval": _interval}
+_FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _numeric, "interval": _encode_interval}
 """The types whose binary form is made from their text."""

@@ -21,37 +21,37 @@ _VARIANCE: LiteralString = """CASE WHEN $1 > $5 AND $4
 _SPREAD_SCALE_MAX = 9
 
 
-def _collected(context: Context, value: Node, *separator: Node) -> Node:
-    """PostgreSQL sorts the values for DISTINCT, and takes a NULL separator for an empty one."""
+def _translate_collection(context: Context, value: Node, *separator: Node) -> Node:
+    """Translates array_agg and string_agg. PostgreSQL sorts DISTINCT values, and treats a NULL separator as empty."""
     if function_name(context.node) == "array_agg":
         require_one_dimension(context, value)
-    rest = (constant("") if context.is_null(one) else one for one in separator)
+    rest = (constant("") if context.is_null(part) else part for part in separator)
     node = call(context.node["function_name"], value, *rest, like=context.node)
     if node.get("distinct") and node["class"] == "FUNCTION" and not _orders(node) and value["class"] != "CONSTANT":
-        if any(one.get("distinct") and _orders(one) for one in nodes(value)):  # each level would double the query
+        if any(part.get("distinct") and _orders(part) for part in nodes(value)):  # each level would double the query
             raise unsupported("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
         order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
         node["order_bys"] = {"type": "ORDER_MODIFIER", "orders": [order]}
     return node
 
 
-def _percentile(context: Context, _: Node) -> None:
-    """DuckDB would round the result to the scale of the values."""
+def _translate_percentile(context: Context, _: Node) -> None:
+    """Casts the ordered values to DOUBLE, because DuckDB would round the result to their scale."""
     for order in _orders(context.node):
         if context.kind(order["expression"]) in {"decimal", "real"}:
             order["expression"] = cast(order["expression"], "DOUBLE")
 
 
-def _mode(context: Context) -> Node | None:
-    """Of values that are equally frequent, PostgreSQL takes the first in the given order."""
+def _translate_mode(context: Context) -> Node | None:
+    """Translates mode() so that, as in PostgreSQL, the first value in sort order wins a tie."""
     if len(orders := _orders(context.node)) != 1:
         return None
     values = call("list", copied(orders[0]["expression"]), like=context.node)
     return call("list_mode", call("list_reverse_sort" if orders[0]["type"] == "DESCENDING" else "list_sort", values))
 
 
-def _sum_of_floats(context: Context, _: Node) -> Node:
-    """PIVOT allows no expression around its aggregate."""
+def _sum_floats(context: Context, _: Node) -> Node:
+    """Marks a float sum for an overflow check, except where it cannot be wrapped, as in PIVOT."""
     return context.node | {"may_overflow": context.place.clause in {"select_list", "having", "modifiers"}}
 
 
@@ -61,7 +61,7 @@ def _may_split(context: Context) -> bool:
     return is_free and not context.node.get("distinct") and may_repeat(context.node)
 
 
-def _sum_of_numerics(context: Context, value: Node) -> Node:
+def _sum_numerics(context: Context, value: Node) -> Node:
     """Uses Kahan's summation, whose error does not grow with the rows."""
     name, like = f"f{context.node['function_name'].lower()}", context.node
     if not _may_split(context):
@@ -70,7 +70,7 @@ def _sum_of_numerics(context: Context, value: Node) -> Node:
     return call_macro(context, "#total", call(name, value, like=like), size)
 
 
-def _spread(context: Context, value: Node) -> Node | None:
+def _translate_variance(context: Context, value: Node) -> Node | None:
     """Computes a variance from exact sums. DuckDB's own loses digits if the values are large and close together."""
     name, scale = context.node["function_name"].lower(), digits_of(context.type_of(value))[1]
     if not _may_split(context) or scale > _SPREAD_SCALE_MAX:
@@ -85,8 +85,8 @@ def _spread(context: Context, value: Node) -> Node | None:
     return as_numeric(fill("coalesce($1, $2)", variance if "var" in name else call("sqrt", variance), context.node))
 
 
-def _with_default(context: Context, value: Node, offset: Node, default: Node) -> Node | None:
-    """DuckDB would cast the default to the type of the value."""
+def _translate_lag_lead(context: Context, value: Node, offset: Node, default: Node) -> Node | None:
+    """Casts the value of lag or lead to the common type. DuckDB would cast the default to the value's type."""
     common = context.type_of(fill("coalesce($1, $2)", value, default))
     if common in {"", context.type_of(value)}:
         return None
@@ -98,15 +98,15 @@ def _orders(node: Node) -> list[Node]:
 
 
 RULES: Rules = {
-    "array_agg string_agg(_, _?)": _collected,
-    "quantile_cont(_)": _percentile,
+    "array_agg string_agg(_, _?)": _translate_collection,
+    "quantile_cont(_)": _translate_percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
-    "sum avg(float)": _sum_of_floats,
-    "sum avg(numeric)": _sum_of_numerics,
+    "sum avg(float)": _sum_floats,
+    "sum avg(numeric)": _sum_numerics,
     "avg(int|decimal)": lambda context, _: as_numeric(context.node),
-    "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal)": _spread,
-    "lag lead(_, _, _)": _with_default,
-    "mode()": _mode,
+    "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal)": _translate_variance,
+    "lag lead(_, _, _)": _translate_lag_lead,
+    "mode()": _translate_mode,
     "every(_)": lambda context, value: call("bool_and", value, like=context.node),
     "corr regr_slope regr_intercept(_, _)": lambda context, *_: fill("nullif($1, 'NaN'::DOUBLE)", context.node),
 }

@@ -28,39 +28,39 @@ _NARROWED: LiteralString = """CASE WHEN $1 <> $1::DECIMAL(28, 9)
     ELSE $1::DECIMAL(28, 9) END"""
 
 
-def _widened(context: Context, given: list[Node]) -> list[Node]:
-    """PostgreSQL computes in double precision where a `real` meets another type of number."""
-    kinds = [context.kind(one) for one in given]
+def _widen(context: Context, given: list[Node]) -> list[Node]:
+    """Widens operands as PostgreSQL does: a `real` combined with another numeric type becomes a double."""
+    kinds = [context.kind(operand) for operand in given]
     if not {"float", "real", "interval"}.isdisjoint(kinds):
-        given = [as_float(context, one) for one in given]
+        given = [as_float(context, operand) for operand in given]
     if {"int", "decimal"}.isdisjoint(kinds):
         return given
-    return [cast(one, "DOUBLE") if kind == "real" else one for one, kind in zip(given, kinds, strict=True)]
+    return [cast(operand, "DOUBLE") if kind == "real" else operand for operand, kind in zip(given, kinds, strict=True)]
 
 
-def _operator(context: Context, left: Node, right: Node) -> Node:
+def _translate_operator(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
-    left, right = _widened(context, [_beside(context, left, right), _beside(context, right, left)])
+    left, right = _widen(context, [_coerce(context, left, right), _coerce(context, right, left)])
     kinds = {context.kind(left), context.kind(right)}
-    widths, scales = zip(*(digits_of(context.type_of(one)) for one in (left, right)), strict=True)
+    widths, scales = zip(*(digits_of(context.type_of(side)) for side in (left, right)), strict=True)
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
         # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
         return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
     if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and "decimal" in kinds)):
-        return _of_numerics(context, left, right)
+        return _compute_numerics(context, left, right)
     if name == "/" and kinds <= {"int", ""}:
         name = "//"
     elif name == "*" and min(scales) >= FREE_SCALE:
         left, right = fill(_NARROWED, left), fill(_NARROWED, right)
-    elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(one or 10 for one in widths):
+    elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(side or 10 for side in widths):
         # DuckDB would keep the product within 18 digits.
         each = zip((left, right), widths, scales, strict=True)
-        left, right = (cast(one, f"DECIMAL(19,{scale})") if width else one for one, width, scale in each)
+        left, right = (cast(side, f"DECIMAL(19,{scale})") if width else side for side, width, scale in each)
     may_overflow = name in _OPERATORS and kinds <= _NUMBERS and not kinds.isdisjoint({"float", "real"})
     return call(name, left, right, like=context.node) | {"may_overflow": may_overflow}
 
 
-def _of_numerics(context: Context, left: Node, right: Node) -> Node:
+def _compute_numerics(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
     if name in {"*", "/"}:
         return as_numeric(call(name, _as_double(context, left), _as_double(context, right), like=context.node))
@@ -77,20 +77,20 @@ def _truncate_quotient(context: Context, dividend: Node, divisor: Node) -> Node:
     return whole(context, "trunc", fill("$1 / $2", dividend, divisor))
 
 
-def _div(context: Context, *given: Node) -> Node:
+def _translate_div(context: Context, *given: Node) -> Node:
     if "numeric" in map(context.kind, given):
         return cast(_truncate_quotient(context, *given), "DECIMAL(38,0)")
     return fill("(($1 - $1 % $2) // $2)::DECIMAL(38, 0)", *given)
 
 
-def _width_bucket(context: Context, *given: Node) -> Node:
+def _translate_width_bucket(context: Context, *given: Node) -> Node:
     position = fill("($1 - $2) * $4 / ($3 - $2)", *given)
     is_exact = set(map(context.kind, given)) <= _EXACT
     return fill(_BUCKET, *given, round_digits(context, position) if is_exact else position)
 
 
-def _beside(context: Context, node: Node, other: Node) -> Node:
-    """An untyped operand takes the type of the other one."""
+def _coerce(context: Context, node: Node, other: Node) -> Node:
+    """Gives an untyped operand the type of the other operand."""
     is_open = "identifier" in node and context.is_null(node)
     if not (is_open or context.is_untyped(node)):
         return node
@@ -102,11 +102,11 @@ def _beside(context: Context, node: Node, other: Node) -> Node:
     return typed(context, node, target) if is_difference else node
 
 
-def _to_whole(context: Context, value: Node) -> Node:
+def _round_to_integer(context: Context, value: Node) -> Node:
     return as_kind("decimal", cast(whole(context, function_name(context.node), value), "BIGINT"))
 
 
-def _to_digits(context: Context, value: Node, digits: Node) -> Node:
+def _round_to_digits(context: Context, value: Node, digits: Node) -> Node:
     name, scale = function_name(context.node), int(literal_of(digits, "INTEGER") or -1)
     if context.kind(value) == "numeric" and digits["class"] not in {"CONSTANT", "PARAMETER"}:
         unit = fill("pow(10, $1)", digits)
@@ -126,7 +126,7 @@ def _to_digits(context: Context, value: Node, digits: Node) -> Node:
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
 
 
-def _finite(context: Context, *given: Node) -> Node:
+def _check_power(context: Context, *given: Node) -> Node:
     result: LiteralString = "pow($1, $2)" if given[1:] else "exp($1)"
     check = f"(NOT isfinite({result}) OR {result} = 0 AND $1 <> 0) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
     sql = f"CASE WHEN {check} THEN '#range: a power is out of range or not a real number'::DOUBLE ELSE $3 END"
@@ -136,15 +136,15 @@ def _finite(context: Context, *given: Node) -> Node:
 RULES: Rules = {
     "-(time, time)": template("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
     "*(int, interval)": template("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
-    "+ - * / % mod(_, _)": _operator,
+    "+ - * / % mod(_, _)": _translate_operator,
     "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *_: as_numeric(context.node),
-    "div(_, _)": _div,
+    "div(_, _)": _translate_div,
     "round(float|real)": template("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),
-    "round trunc floor ceil ceiling(numeric)": _to_whole,
+    "round trunc floor ceil ceiling(numeric)": _round_to_integer,
     "round trunc floor ceil ceiling(int)": lambda context, _: as_kind("decimal", context.node),
     "sign(_)": lambda context, _: as_kind("decimal", context.node),
-    "round trunc(int|decimal|numeric, _)": _to_digits,
-    "^ pow power(_, _)": _finite,
-    "exp(_)": _finite,
-    "width_bucket(_, _, _, _)": _width_bucket,
+    "round trunc(int|decimal|numeric, _)": _round_to_digits,
+    "^ pow power(_, _)": _check_power,
+    "exp(_)": _check_power,
+    "width_bucket(_, _, _, _)": _translate_width_bucket,
 }

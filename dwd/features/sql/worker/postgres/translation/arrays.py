@@ -14,13 +14,13 @@ from dwd.features.sql.worker.syntax.expressions import call, constant, fill, lit
 
 
 def subquery(context: Context, node: Node) -> None:
-    """Translates `x = ANY(array)` and its kin, which the parser writes as a subquery over unnest."""
+    """Translates `x = ANY(array)` and similar forms, which the parser writes as a subquery over unnest."""
     unnest = node["subquery"]["node"].get("select_list", [{}])[0]
     if "child" not in node or function_name(unnest) != "unnest" or "query_location" in unnest:
         return
     (given,) = arguments(unnest)
     value = context.value(given)
-    texts = [one for one in value if isinstance(one, str | None)] if isinstance(value, tuple) else []
+    texts = [item for item in value if isinstance(item, str | None)] if isinstance(value, tuple) else []
     if isinstance(value, str) or any(texts):
         element = context.type_of(node["child"]) or "VARCHAR"
         given = array(context, texts, element, given) if texts else typed(context, given, f"{element}[]")
@@ -35,7 +35,7 @@ def constructor(context: Context, node: Node) -> None:
 
 
 def require_one_dimension(context: Context, element: Node) -> None:
-    """DuckDB has only lists of lists. They equal an array of several dimensions only as text or JSON."""
+    """Rejects nested arrays, unless they become text or JSON. DuckDB has no true multidimensional arrays."""
     for parent in context.place.parents[-1:]:
         if "json" in function_name(parent) or (parent["class"] == "CAST" and context.kind(parent) == "text"):
             return
@@ -44,17 +44,20 @@ def require_one_dimension(context: Context, element: Node) -> None:
 
 
 def subscript(context: Context, node: Node) -> Node | None:
-    """Only DuckDB counts from the end. A subscript of a call, such as split(key, '/')[-1], is DuckDB's syntax."""
+    """Translates a subscript so that negative indexes do not count from the end.
+
+    A subscript of a call, such as split(key, '/')[-1], is DuckDB syntax and keeps its meaning.
+    """
     value, *bounds = node["children"]
-    plain = [one["class"] == "CONSTANT" or function_name(one) == "list_value" for one in bounds]
-    is_negative = any(int(literal_of(one, "INTEGER") or 0) < 0 for one in bounds)
+    plain = [bound["class"] == "CONSTANT" or function_name(bound) == "list_value" for bound in bounds]
+    is_negative = any(int(literal_of(bound, "INTEGER") or 0) < 0 for bound in bounds)
     if (all(plain) and not is_negative) or bounds[2:] or value["class"] == "FUNCTION" or context.kind(value) != "array":
         return None
     if function_name(context.scopes.definition(value)) in {"split", "string_split", "str_split", "list"}:
         return None
     if is_negative:
         raise unsupported("a negative subscript", "list_extract(a, -1) and list_slice(a, -2, -1) count from the end")
-    clamped = (one if stays else fill("if($1 < 0, 0, $1)", one) for one, stays in zip(bounds, plain, strict=True))
+    clamped = (bound if stays else fill("if($1 < 0, 0, $1)", bound) for bound, stays in zip(bounds, plain, strict=True))
     return node | {"children": [value, *clamped]}
 
 
@@ -64,22 +67,25 @@ def _is_constructor(context: Context, node: Node) -> bool:
     return node["type"] == "ARRAY_CONSTRUCTOR" or function_name(node) == "list_value" or bool(context.value(node))
 
 
-def _alike(context: Context, left: Node, right: Node) -> list[Node]:
+def _unify_types(context: Context, left: Node, right: Node) -> list[Node]:
     return [typed(context, left, context.type_of(right)), typed(context, right, context.type_of(left))]
 
 
-def _concatenation(context: Context, *given: Node) -> Node:
-    lists = (one if context.kind(one) in {"array", ""} else call("list_value", one) for one in _alike(context, *given))
+def _concatenate(context: Context, *given: Node) -> Node:
+    lists = (
+        side if context.kind(side) in {"array", ""} else call("list_value", side)
+        for side in _unify_types(context, *given)
+    )
     return fill("CASE WHEN $1 IS NOT NULL OR $2 IS NOT NULL THEN list_concat($1, $2) END", *lists)
 
 
-def _contains(context: Context, *given: Node) -> Node:
-    """No array contains NULL."""
-    whole, part = _alike(context, *given)[:: 1 if function_name(context.node) == "@>" else -1]
+def _translate_contains(context: Context, *given: Node) -> Node:
+    """Translates @> and <@. As in PostgreSQL, a NULL element is never contained in an array."""
+    whole, part = _unify_types(context, *given)[:: 1 if function_name(context.node) == "@>" else -1]
     return fill("CASE WHEN $1 IS NOT NULL THEN list_has_all($1, $2) AND list_count($2) = len($2) END", whole, part)
 
 
-def _joined(context: Context, given: Node, separator: Node, null: Node | None = None) -> Node:
+def _join_elements(context: Context, given: Node, separator: Node, null: Node | None = None) -> Node:
     texts = for_each(
         given, fill("coalesce($1, $2)", output(context, element_of(context.type_of(given))), null or constant(None))
     )
@@ -87,25 +93,27 @@ def _joined(context: Context, given: Node, separator: Node, null: Node | None = 
     return fill(sql, texts, separator)
 
 
-def _series(context: Context, *given: Node) -> Node | None:
-    """As the argument of a function it is DuckDB's list, and elsewhere a set of rows."""
-    series = call("generate_series", *(as_instant(context, one) for one in given), like=context.node)
+def _translate_series(context: Context, *given: Node) -> Node | None:
+    """Translates generate_series to a set of rows. As a function argument it remains a DuckDB list."""
+    series = call("generate_series", *(as_instant(context, node) for node in given), like=context.node)
     place = context.place
-    if place.clause == "select_list" and all(one["class"] == "CAST" or one.get("is_operator") for one in place.parents):
+    if place.clause == "select_list" and all(
+        node["class"] == "CAST" or node.get("is_operator") for node in place.parents
+    ):
         return call("unnest", series)
     return None if place.parents else series
 
 
 RULES: Rules = {
-    "|| array_cat(array, _)": _concatenation,
-    "|| array_cat(_, array)": _concatenation,
-    "@> <@(array|text, array|text)": _contains,
-    "&&(array|text, array|text)": lambda context, *given: call("list_has_any", *_alike(context, *given)),
+    "|| array_cat(array, _)": _concatenate,
+    "|| array_cat(_, array)": _concatenate,
+    "@> <@(array|text, array|text)": _translate_contains,
+    "&&(array|text, array|text)": lambda context, *given: call("list_has_any", *_unify_types(context, *given)),
     "array_length(_, _)": template("nullif(array_length($1, $2), 0)::INT"),
     "array_remove(_, _)": template('list_filter($1, lambda "#element": "#element" IS DISTINCT FROM $2)'),
     "array_replace(_, _, _)": template('[if("#element" IS DISTINCT FROM $2, "#element", $3) FOR "#element" IN $1]'),
-    "array_to_string(array, _, _?)": _joined,
+    "array_to_string(array, _, _?)": _join_elements,
     "string_to_array(_, _)": template("""CASE WHEN $1 = '' THEN []
         ELSE string_split($1, CASE WHEN $2 IS NULL THEN '' WHEN $2 <> '' THEN $2 END) END"""),
-    "generate_series(_, _, _?)": _series,
+    "generate_series(_, _, _?)": _translate_series,
 }

@@ -37,7 +37,7 @@ _JSON_BOOLEAN: LiteralString = r"""regexp_replace($1::VARCHAR, '(?s)^[^tf].*',
     '#data: this jsonb value is not a boolean; use ->> and cast the text')"""
 _AMOUNT: LiteralString = """CASE WHEN abs($1) BETWEEN $2 AND 1e14 THEN round($1, 14 - floor(log10(abs($1)))::INT)
     ELSE $3 END"""
-"""Keeps a 15th digit from the size $2 on."""
+"""Keeps a 15th digit for magnitudes of at least $2."""
 _AMOUNT_SCALE_MAX = 4
 _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2) // $2 * $2 - microsecond($1))"
 
@@ -45,25 +45,25 @@ _ROUNDED_TIME: LiteralString = "$1 + to_microseconds((microsecond($1) + $2 // 2)
 def translate_cast(context: Context, node: Node) -> Node | None:
     if node.get("try_cast"):
         return None
-    if context.is_jsonb(node["child"]) and (scalar := _of_jsonb(context, node)):
+    if context.is_jsonb(node["child"]) and (scalar := _cast_jsonb(context, node)):
         return scalar
-    return _to_array(context, node) if node["type_expr"]["type_name"] == "list" else _by_spelling(context, node)
+    return _to_array(context, node) if node["type_expr"]["type_name"] == "list" else _cast_by_spelling(context, node)
 
 
-def _of_jsonb(context: Context, node: Node) -> Node | None:
-    """Only a JSON number becomes a number, and only a JSON boolean a boolean. DuckDB would convert strings too."""
+def _cast_jsonb(context: Context, node: Node) -> Node | None:
+    """Casts `jsonb` to a number or boolean only if it has that JSON type. DuckDB would also convert strings."""
     kind = kind_of(context.type_of(node))
     if kind not in {"int", "decimal", "float", "real", "bool"}:
         return None
     text = fill(_JSON_BOOLEAN if kind == "bool" else _JSON_NUMBER, node["child"]) | {"bound_type": "VARCHAR"}
     node = node | {"child": text}
-    return node if kind == "int" else _by_spelling(context, node) or node
+    return node if kind == "int" else _cast_by_spelling(context, node) or node
 
 
-def _by_spelling(context: Context, node: Node) -> Node | None:
+def _cast_by_spelling(context: Context, node: Node) -> Node | None:
     target, child = node["type_expr"], node["child"]
     word, spelling = context.first_word(target), context.spelling(target)
-    modifier = int(found[1]) if (found := _MODIFIER.search(spelling)) else None
+    modifier = int(match[1]) if (match := _MODIFIER.search(spelling)) else None
     name = target["type_name"].lower()
     if spelling == '"char"':
         if context.place.clause == "select_list" and not context.place.parents and not context.reads_catalogue:
@@ -92,11 +92,11 @@ def narrow_beside_real(context: Context, node: Node) -> None:
     if not any(is_numeric(context, value) for value in given):
         return
     kinds = list(map(context.kind, given))
-    for one, kind in zip(given, kinds, strict=True):
+    for operand, kind in zip(given, kinds, strict=True):
         if kind == "numeric" and "real" in kinds and "float" not in kinds:
-            new = _to_float(context, dict(one), "FLOAT")
-            one.clear()
-            one.update(new)
+            new = _to_float(context, dict(operand), "FLOAT")
+            operand.clear()
+            operand.update(new)
 
 
 def significant(context: Context, node: Node, scale: int = 0) -> Node:
@@ -131,7 +131,7 @@ def _to_scalar(context: Context, node: Node, name: str) -> Node | None:
 
 
 def _to_float(context: Context, child: Node, target: str) -> Node:
-    """DuckDB gives zero or infinity for a number that is out of range."""
+    """Casts to a float with a range check, because DuckDB would silently return zero or infinity."""
     child = as_float(context, child)
     value, text = cast(child, target), context.text(child)
     if text is None:
@@ -142,7 +142,7 @@ def _to_float(context: Context, child: Node, target: str) -> Node:
 
 
 def _to_text(context: Context, child: Node, length: int, *, is_padded: bool) -> Node:
-    """A char(n) is kept without its trailing spaces, which count only when it is written."""
+    """Casts to text. A char(n) loses its trailing spaces, which are restored only on output."""
     if (known := context.text(child)) is not None:
         known = known[: length or None]
         text = context.string(known.rstrip(" ") if is_padded else known, child)
@@ -168,7 +168,7 @@ def _to_numeric(context: Context, node: Node) -> Node | None:
         return child
     if kind in {"int", "decimal", "bool"}:
         return cast(child, "DECIMAL(38,0)" if "HUGE" in context.type_of(child) else "DECIMAL(20,0)")
-    is_rounded = any(function_name(one) in {"round", "trunc"} for one in context.place.parents[-1:])
+    is_rounded = any(function_name(parent) in {"round", "trunc"} for parent in context.place.parents[-1:])
     return cast(digits if is_rounded else fill(_FITS, digits), FREE_NUMERIC)
 
 
@@ -179,7 +179,7 @@ def _to_array(context: Context, node: Node) -> Node | None:
     null = scalar | {"child": constant(None)}
     null = translate_cast(context, null) or null
     value = context.value(child)
-    texts = [one for one in value if isinstance(one, str | None)] if isinstance(value, tuple) else []
+    texts = [item for item in value if isinstance(item, str | None)] if isinstance(value, tuple) else []
     if isinstance(value, str) or any(texts):
         name = context.type_of(null) or "VARCHAR"
         child = (

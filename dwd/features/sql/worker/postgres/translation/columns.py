@@ -17,7 +17,7 @@ SET_FUNCTIONS = frozenset(
     {f"{kind}_array_elements{text}" for kind in ("json", "jsonb") for text in ("", "_text")}
     | {"json_object_keys", "regexp_matches", "regexp_split_to_table"}
 )
-"""They may stand in FROM, where they become unnest."""
+"""Set-returning functions that are allowed in FROM, where they become unnest."""
 _UNNAMED = "?column?"
 _TYPES = {"int": "int4", "integer": "int4", "bigint": "int8", "smallint": "int2", "boolean": "bool", "real": "float4"}
 _TYPES |= {"float": "float8", "double": "float8", "decimal": "numeric", "char": "bpchar", "character": "bpchar"}
@@ -27,22 +27,22 @@ _OF_JSON_EACH = frozenset({"type", "atom", "id", "parent", "fullkey", "path", "r
 
 
 class ColumnNames:
-    """It reads the tree before the translation changes the expressions."""
+    """Assigns PostgreSQL's column names. It must run before the translation changes the expressions."""
 
     def __init__(self, context: Context, text: str) -> None:
         self._context = context
-        found = list(tokens(text))
-        self._quoted = {one.text[1:-1].replace('""', '"') for one in found if one.kind is Kind.QUOTED}
-        self._words = {one.name for one in found}
+        lexemes = list(tokens(text))
+        self._quoted = {token.text[1:-1].replace('""', '"') for token in lexemes if token.kind is Kind.QUOTED}
+        self._words = {token.name for token in lexemes}
 
     def assign(self) -> None:
         for node, _ in self._context.scopes.order:
             if "class" in node:
                 continue
             for field in node.keys() & {"column_name_alias", "aliases"}:
-                node[field] = list(map(self._folded, node[field]))
+                node[field] = list(map(self._fold_unquoted, node[field]))
             if node.get("type") == "TABLE_FUNCTION":
-                self._function(node)
+                self._name_function(node)
             elif query := node.get("query_node") or node.get("subquery", {}).get("node"):
                 self._select(first_select(query), is_result=False)
         self._select(first_select(self._context.tree), is_result=True)
@@ -51,25 +51,27 @@ class ColumnNames:
         items, source = query["select_list"], query["from_table"]
         if source["type"] == "EXPRESSION_LIST" and source.get("alias") == "valueslist":
             numbers = range(len(source["values"][0]))
-            if self._words.isdisjoint(f"col{at}" for at in numbers):
+            if self._words.isdisjoint(f"col{index}" for index in numbers):
                 column = {"class": "COLUMN_REF", "type": "COLUMN_REF", "scope": query["scope"]}
-                items[:] = [column | {"column_names": [f"col{at}"], "alias": f"column{at + 1}"} for at in numbers]
-        names = [self._folded(one.get("alias") or self._name(one)[0]) for one in items]
-        query["postgres_names"] = ["" if has_star(one) else name for one, name in zip(items, names, strict=True)]
-        counts, aliases = Counter(names), {fold(one.get("alias", "")) for one in items}
-        with_star = any(one["class"] == "STAR" for one in items)
-        for at, (item, name) in enumerate(zip(items, names, strict=True)):
+                items[:] = [
+                    column | {"column_names": [f"col{index}"], "alias": f"column{index + 1}"} for index in numbers
+                ]
+        names = [self._fold_unquoted(part.get("alias") or self._derive_name(part)[0]) for part in items]
+        query["postgres_names"] = ["" if has_star(part) else name for part, name in zip(items, names, strict=True)]
+        counts, aliases = Counter(names), {fold(part.get("alias", "")) for part in items}
+        with_star = any(part["class"] == "STAR" for part in items)
+        for index, (item, name) in enumerate(zip(items, names, strict=True)):
             # In a subquery, a new name must neither hide a column nor replace one such as "count_star()" that is used.
-            is_free = not any("(" in one for one in self._quoted)
+            is_free = not any("(" in part for part in self._quoted)
             is_taken = name in aliases or (with_star and not is_result)
-            hides_column = is_taken and any(one.get("column_names") == [name] for one in nodes(item))
+            hides_column = is_taken and any(part.get("column_names") == [name] for part in nodes(item))
             keeps_name = item["class"] == "COLUMN_REF" or hides_column or has_star(item)
             if "alias" in item or (not keeps_name and is_result):
                 item["alias"] = name
             elif not keeps_name and is_free:
-                item["alias"] = name if counts[name] == 1 else f"{name}#{at}"
+                item["alias"] = name if counts[name] == 1 else f"{name}#{index}"
 
-    def _function(self, table: Node) -> None:
+    def _name_function(self, table: Node) -> None:
         name = function_name(table["function"])
         if name in SET_FUNCTIONS and "column_name_alias" not in table:
             is_value = "elements" in name and ("value" in self._words or "alias" not in table)
@@ -77,20 +79,20 @@ class ColumnNames:
             table["column_name_alias"] = ["value" if is_value else table["alias"]]
         table["has_two_columns"] = name == "json_each" and self._words.isdisjoint(_OF_JSON_EACH)
 
-    def _name(self, node: Node) -> tuple[str, bool]:
+    def _derive_name(self, node: Node) -> tuple[str, bool]:
         """Returns the name, and whether a cast keeps it."""
         word, kind = self._context.first_word(node), node["type"]
         if kind == "OPERATOR_CAST" and word != "date":
-            name, is_kept = self._name(node["child"])
+            name, is_kept = self._derive_name(node["child"])
             return (name, True) if is_kept else (self._type_name(node["type_expr"]), False)
         if kind == "CASE_EXPR":
-            name, is_kept = self._name(node["else_expr"])
+            name, is_kept = self._derive_name(node["else_expr"])
             return (name, True) if is_kept else ("case", False)
         if kind in {"ARRAY_EXTRACT", "ARRAY_SLICE", "COLLATE"}:
-            return self._name(next(operands(node)))
+            return self._derive_name(next(operands(node)))
         if node.get("subquery_type") == "SCALAR" and word != "array":
             item = first_select(node["subquery"]["node"])["select_list"][0]
-            return name_of(item) or self._name(item)[0], True
+            return name_of(item) or self._derive_name(item)[0], True
         name = self._own_name(node, word)
         return name or _UNNAMED, (bool(name) and name not in {"interval", "date"}) or kind == "COLUMN_REF"
 
@@ -115,12 +117,12 @@ class ColumnNames:
             return "float4"
         return "varchar" if "varying" in words else f"{word}tz" if "with" in words else _TYPES.get(word, word)
 
-    def _folded(self, name: str) -> str:
+    def _fold_unquoted(self, name: str) -> str:
         return name if name in self._quoted else fold(name)
 
 
 def table_function(_: Context, table: Node) -> Node | None:
-    """PostgreSQL's json_each has two columns. A query that names one of DuckDB's further columns gets them all."""
+    """Limits json_each to PostgreSQL's two columns, unless the query names one of DuckDB's extra columns."""
     if not table.get("has_two_columns") or arguments(table["function"])[1:]:
         return None
     query = select(fill("key"), fill("value"), from_table={"type": "TABLE_FUNCTION", "function": table["function"]})
@@ -129,21 +131,21 @@ def table_function(_: Context, table: Node) -> Node | None:
 
 
 def set_operation(context: Context, node: Node) -> None:
-    """An untyped string takes the type of its column in the other queries. DuckDB would make the column text."""
-    lists = [first_select(one)["select_list"] for one in node["children"]]
+    """Gives untyped strings the type of their column in the other branches. DuckDB would make the column text."""
+    lists = [first_select(part)["select_list"] for part in node["children"]]
     if "NAME" in node["setop_type"] or any(has_star(item) for items in lists for item in items):
         return
-    for at, column in enumerate(zip(*lists, strict=False)):
-        others = (context.type_of(one) for one in column if not context.is_untyped(one))
+    for index, column in enumerate(zip(*lists, strict=False)):
+        others = (context.type_of(part) for part in column if not context.is_untyped(part))
         if any(map(context.is_untyped, column)) and (kind := next(filter(None, others), "VARCHAR")) != "VARCHAR":
             for items, item in zip(lists, column, strict=True):
                 # A label such as 'total' is an error in PostgreSQL, and keeps working here.
                 if context.is_untyped(item) and str(context.value(item)).lstrip("+-")[:1].isdigit():
-                    items[at] = typed(context, item, kind) | {"alias": item.get("alias", "")}
+                    items[index] = typed(context, item, kind) | {"alias": item.get("alias", "")}
 
 
 def recursive_query(context: Context, node: Node) -> None:
-    """DuckDB would round the values of each step to the scale of the first row."""
+    """Rejects a recursive query whose steps add decimals. DuckDB would round them to the first row's scale."""
     for first, step in zip(*(first_select(node[side])["select_list"] for side in ("left", "right")), strict=False):
         if has_star(first) or has_star(step):
             return
@@ -157,13 +159,14 @@ def recursive_query(context: Context, node: Node) -> None:
 def format_result(context: Context) -> None:
     """Pads char(n), and writes a row as text."""
     query = context.tree
-    for at, item in enumerate(query.get("select_list", ())):
+    for index, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
         if length := context.scopes.definition(item).get("padded_to"):
-            query["select_list"][at] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
+            query["select_list"][index] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
         elif function_name(item) == "row" or is_whole_row(context, item):
             if any(
-                name_of(one) == name_of(item) or literal_of(one, "INTEGER") == str(at + 1) for one in sort_keys(query)
+                name_of(key) == name_of(item) or literal_of(key, "INTEGER") == str(index + 1)
+                for key in sort_keys(query)
             ):
                 raise unsupported("sorting by a column that is a row", "sort by its fields")
-            query["select_list"][at] = output(context, bare) | name
+            query["select_list"][index] = output(context, bare) | name

@@ -30,23 +30,25 @@ _COMPARABLE: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '("(?:
 def comparison(context: Context, node: Node) -> Node | None:
     """Translates a comparison, BETWEEN or IN."""
     given = list(operands(node))
-    if all(function_name(one) == "row" for one in given):
-        return _of_rows(context, node["type"], [arguments(one) for one in given])
-    origins = [context.scopes.definition(one) for one in given]
+    if all(function_name(operand) == "row" for operand in given):
+        return _compare_rows(context, node["type"], [arguments(operand) for operand in given])
+    origins = [context.scopes.definition(operand) for operand in given]
     changed = {}
     if any(map(context.is_jsonb, given)):
         require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])
-        changed = {id(one): fill(_COMPARABLE, one) for one in given}
-    elif any("padded_to" in one for one in origins):
-        changed = {id(one): call("rtrim", one, constant(" ")) for one in given if context.is_untyped(one)}
+        changed = {id(operand): fill(_COMPARABLE, operand) for operand in given}
+    elif any("padded_to" in operand for operand in origins):
+        changed = {
+            id(operand): call("rtrim", operand, constant(" ")) for operand in given if context.is_untyped(operand)
+        }
     elif node["class"] != "OPERATOR":
-        fractions = [one for one in given if literal_of(one, "NUMERIC")]
-        if fractions and any(context.kind(one) == "real" for one in given if one not in fractions):
-            changed = {id(one): cast(one, "DOUBLE") for one in fractions}
-    return mapped(node, lambda one: changed.get(id(one))) if changed else None
+        fractions = [operand for operand in given if literal_of(operand, "NUMERIC")]
+        if fractions and any(context.kind(operand) == "real" for operand in given if operand not in fractions):
+            changed = {id(operand): cast(operand, "DOUBLE") for operand in fractions}
+    return mapped(node, lambda operand: changed.get(id(operand))) if changed else None
 
 
-def _nullif(context: Context, value: Node, other: Node) -> Node | None:
+def _translate_nullif(context: Context, value: Node, other: Node) -> Node | None:
     if is_numeric(context, value) or is_numeric(context, other):
         sql: LiteralString = "CASE WHEN $1 = $2 THEN NULL ELSE $3 END"
         result = fill(sql, round_digits(context, value), round_digits(context, other), value)
@@ -57,9 +59,9 @@ def _nullif(context: Context, value: Node, other: Node) -> Node | None:
 
 
 def require_sortable(context: Context, keys: list[Node]) -> None:
-    """DuckDB would sort JSON by its text, and so 10 before 9."""
+    """Rejects JSON sort keys. DuckDB would sort them as text, putting 10 before 9."""
     origins = map(context.scopes.definition, keys)
-    if any(one.get("postgres_kind") in {"json", "jsonb"} or _is_cast_to_json(one) for one in origins):
+    if any(origin.get("postgres_kind") in {"json", "jsonb"} or _is_cast_to_json(origin) for origin in origins):
         raise unsupported("sorting JSON, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
 
 
@@ -68,23 +70,23 @@ def _is_cast_to_json(node: Node) -> bool:
 
 
 def null_test(context: Context, node: Node) -> Node | None:
-    """A row is NULL, or is not NULL, if that holds for all of its fields."""
+    """Expands IS NULL or IS NOT NULL on a row into the same test on all of its fields."""
     (row,) = node["children"]
     fields = arguments(row) if function_name(row) == "row" else []
     if is_whole_row(context, row):
         fields = list(fields_of(context, row).values())
-    return connected("AND", *(node | {"children": [one]} for one in fields)) if fields else None
+    return connected("AND", *(node | {"children": [field]} for field in fields)) if fields else None
 
 
-def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
+def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
     """Compares field by field, because DuckDB takes a NULL in a row for an ordinary value."""
     left, *others = rows
-    if not left or any(len(one) != len(left) for one in others) or "DISTINCT" in how or "BETWEEN" in how:
+    if not left or any(len(row) != len(left) for row in others) or "DISTINCT" in how or "BETWEEN" in how:
         return None
 
-    def test(kind: str, one: Node, other: Node) -> Node:
-        one, other = (dict(side) if context.is_untyped(side) else side for side in (one, other))
-        node = {"class": "COMPARISON", "type": kind, "left": one, "right": other}
+    def test(kind: str, first: Node, second: Node) -> Node:
+        first, second = (dict(side) if context.is_untyped(side) else side for side in (first, second))
+        node = {"class": "COMPARISON", "type": kind, "left": first, "right": second}
         coerce_operands(context, node)
         return node
 
@@ -98,4 +100,4 @@ def _of_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
     return result
 
 
-RULES: Rules = {"nullif(_, _)": _nullif}
+RULES: Rules = {"nullif(_, _)": _translate_nullif}

@@ -1,4 +1,4 @@
-"""What the rules of the translation can ask about an expression: its type in PostgreSQL, its value and its spelling."""
+"""Gives translation rules access to an expression's PostgreSQL type, value and source text."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ class Context(TypedTree):
         self.place = Place()
         self.reads_catalogue = bool(checked.relations)
         names = {node.get("function_name", "").lower() for node, _ in self.scopes.order}
-        self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(one) or STATISTICS.fullmatch(one) for one in names)
-        """Without this, no type needs to be bound to rule out the kind "numeric"."""
+        self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(name) or STATISTICS.fullmatch(name) for name in names)
+        """If false, the kind "numeric" can be ruled out without binding any types."""
         self.macros: set[str] = set()
         """The names of the macros that are defined so far."""
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
@@ -72,19 +72,19 @@ class Context(TypedTree):
             kind = kind_of(name)
             if name in INTEGERS or kind in {"float", "json"}:
                 origin = self.scopes.definition(node)
-                kind = origin.get("postgres_kind") or self._derived(origin, kind)
+                kind = origin.get("postgres_kind") or self._derive_kind(origin, kind)
                 if united := self.scopes.united(node):
-                    kinds = {"*" if one["class"] == "STAR" else self.kind(one) for one in (origin, *united)}
+                    kinds = {"*" if item["class"] == "STAR" else self.kind(item) for item in (origin, *united)}
                     kind = "int" if kinds - {""} == {"int"} else kind
-                    kind = next((one for one in ("float", "real", "numeric", "decimal") if one in kinds), kind)
+                    kind = next((item for item in ("float", "real", "numeric", "decimal") if item in kinds), kind)
                 kind = "float" if name == "DOUBLE" and kind not in {"numeric", "float"} else kind
             node["postgres_kind"] = kind
         return str(node["postgres_kind"])
 
-    def _derived(self, node: Node, kind: str) -> str:
+    def _derive_kind(self, node: Node, kind: str) -> str:
         name = node.get("function_name", "").lower()
         given = arguments(node) if KEEPS_KIND.fullmatch(name) or STATISTICS.fullmatch(name) else branches(node)
-        kinds = {self.kind(one) for one in given} - {"", "text"}
+        kinds = {self.kind(operand) for operand in given} - {"", "text"}
         if not kinds or not kinds <= {"int", "decimal", "numeric"}:
             return "float" if "float" in kinds else kind
         if kind == "float":
@@ -95,11 +95,11 @@ class Context(TypedTree):
         origin = self.scopes.definition(node)
         name = origin.get("function_name", "")
         if given := arguments(origin) if name != "sum" and KEEPS_KIND.fullmatch(name) else branches(origin):
-            return all(self.kind(one) in {"date", ""} or self._is_int4(one) for one in given)
+            return all(self.kind(operand) in {"date", ""} or self._is_int4(operand) for operand in given)
         return type_of(self.type_of(node)).name in {"int2", "int4"} or bool(_GIVES_INT4.fullmatch(name))
 
     def is_jsonb(self, node: Node) -> bool:
-        """Looks only at what the rules have noted, so it binds nothing."""
+        """Returns whether a rule has marked the expression as `jsonb`. It binds nothing."""
         return self.scopes.definition(node).get("postgres_kind") == "jsonb"
 
     def value(self, node: Node) -> Value:
@@ -111,7 +111,7 @@ class Context(TypedTree):
         return isinstance(self.value(node), str)
 
     def is_null(self, node: Node) -> bool:
-        """Every parameter is NULL while a statement is only described."""
+        """Returns whether the expression is known to be NULL. During Describe, every parameter is."""
         if node["class"] == "CAST":
             return self.is_null(node["child"])
         if function_name(node) == "||":
@@ -128,19 +128,19 @@ class Context(TypedTree):
         return value if isinstance(value := self.value(node), str) else None
 
     def required_text(self, node: Node, what: str) -> str | None:
-        """Returns None for NULL, and refuses a string that is computed from rows."""
+        """Returns a constant string's value, or None for NULL. Rejects strings that are computed from rows."""
         if (text := self.text(node)) is None and not self.is_null(node):
             raise unsupported(f"a computed {what}", "write it as a literal, or send it as a parameter")
         return text
 
     def string(self, text: str | None, origin: Node) -> Node:
         """Returns a node for a string that was derived from `origin`. What came as a parameter stays a parameter."""
-        if text is None or not any("identifier" in one for one in nodes(origin)):
+        if text is None or not any("identifier" in part for part in nodes(origin)):
             return constant(text)
         return origin if self.value(origin) == text else self.parameter(text)
 
     def parameter(self, value: Value) -> Node:
-        """Equal values get one parameter, so that an expression still matches its repetition in GROUP BY."""
+        """Returns a parameter node for `value`. Equal values share a parameter, so GROUP BY expressions still match."""
         if value not in self._derived_names:
             number = self._parameters + len(self._derived_names) + 1
             name = str(number) if self._parameters else f"{max(self._names, key=len)}_{number}"
@@ -154,11 +154,11 @@ class Context(TypedTree):
         return self._source[start : start + node.get("query_location_length", 0)].decode(errors="ignore")
 
     def first_word(self, node: Node) -> str:
-        found = _WORD.match(self._source, node.get("query_location", len(self._source)))
-        return found[0].decode().lower() if found else ""
+        match = _WORD.match(self._source, node.get("query_location", len(self._source)))
+        return match[0].decode().lower() if match else ""
 
     def is_aggregate(self, node: Node) -> bool:
-        """Is false for a window."""
+        """Returns whether the node is an aggregate call. Window functions do not count."""
         is_call = node.get("class") == "FUNCTION" and not node.get("is_operator")
         return is_call and fold(node["function_name"]) in self._aggregate_names
 
@@ -171,7 +171,7 @@ class Context(TypedTree):
     def is_filter(self) -> bool:
         """Returns whether NULL and false have the same effect where the current node stands."""
         in_condition = self.place.clause in {"where_clause", "condition", "having"}
-        return in_condition and all(one["class"] == "CONJUNCTION" for one in self.place.parents)
+        return in_condition and all(parent["class"] == "CONJUNCTION" for parent in self.place.parents)
 
 
 def table_of(context: Context, scope: Scope, use: Node) -> Node:

@@ -37,41 +37,41 @@ _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{'
 
 
 def normalized(context: Context, node: Node) -> Node:
-    """Gives a computed `jsonb` its one text, so that it prints and groups rightly. An extraction does not need that."""
+    """Canonicalizes a computed `jsonb` so that it prints and groups correctly. Inputs to extractions are skipped."""
     if node.get("postgres_kind") != "jsonb" or function_name(node) == "unnest":
         return node
-    is_extracted = any(function_name(one).startswith(_EXTRACTING) for one in context.place.parents[-1:])
+    is_extracted = any(function_name(parent).startswith(_EXTRACTING) for parent in context.place.parents[-1:])
     # A key of GROUP BY must look the same everywhere.
     if (is_extracted and not context.is_grouped_by_json) or context.is_untyped(node.get("child", {})):
         return node
-    return as_kind("jsonb", cast(_jsonb_text(node), "JSON"))
+    return as_kind("jsonb", cast(_format_jsonb(node), "JSON"))
 
 
-def _jsonb_text(document: Node) -> Node:
+def _format_jsonb(document: Node) -> Node:
     number = without_exponent(fill('"#token"[8:-2]'))
     with_lengths = joined(fill(_WITH_LENGTHS, protected(document), number), constant(""))
     return fill(_SPACED, fill(_UNSIGNED_ZEROS, restored(fill(_SORTED, with_lengths))))
 
 
-def _arrow(context: Context, document: Node, key: Node) -> Node:
-    member = _member(context, "json_extract", document, key)
+def _translate_arrow(context: Context, document: Node, key: Node) -> Node:
+    member = _extract_member(context, "json_extract", document, key)
     return as_kind("jsonb" if context.is_jsonb(document) else "json", member)
 
 
-def _at_path(context: Context, document: Node, path: Node) -> Node:
+def _extract_at_path(context: Context, document: Node, path: Node) -> Node:
     steps = for_each(cast(typed(context, path, "VARCHAR[]"), "VARCHAR[]"), fill(_STEP, element_of("VARCHAR[]")))
     pointer = fill("array_to_string($1, '')", steps)
-    return _at_pointer(context, document, pointer, is_text=function_name(context.node) == "~/>>")
+    return _extract_at_pointer(context, document, pointer, is_text=function_name(context.node) == "~/>>")
 
 
-def _at_pointer(context: Context, document: Node, pointer: Node, *, is_text: bool) -> Node:
+def _extract_at_pointer(context: Context, document: Node, pointer: Node, *, is_text: bool) -> Node:
     if not context.is_jsonb(document):
-        return _extracted(context, "json_extract_string" if is_text else "json_extract", document, pointer)
-    member = _extracted(context, "json_extract", document, pointer)
-    return _unquoted(member) if is_text else as_kind("jsonb", member)
+        return _extract(context, "json_extract_string" if is_text else "json_extract", document, pointer)
+    member = _extract(context, "json_extract", document, pointer)
+    return _unquote(member) if is_text else as_kind("jsonb", member)
 
 
-def _extracted(context: Context, function: str, document: Node, path: Node) -> Node:
+def _extract(context: Context, function: str, document: Node, path: Node) -> Node:
     if context.kind(document) not in {"json", "jsonb", "text"} or context.kind(path) == "array":
         return call(function, document, path)
     part = restored(call(function, protected(document, path), path))
@@ -80,68 +80,68 @@ def _extracted(context: Context, function: str, document: Node, path: Node) -> N
     return cast(part, "JSON" if function == "json_extract" else "VARCHAR")
 
 
-def _member(context: Context, function: str, document: Node, key: Node) -> Node:
-    """A key such as '$.a' or '/a/b' is DuckDB's path, unless the document has that very key."""
+def _extract_member(context: Context, function: str, document: Node, key: Node) -> Node:
+    """Extracts a member. A key such as '/a/b' is tried literally and then as a path; '$.a' is always a path."""
     text = context.text(key) or ""
     if text.startswith(("$.", "$[")):
         return call(function, document, key)
     if not text and context.kind(key) == "text":
         key = fill(f"if($1[:1] IN ('', '/'), {_POINTER}, $1)", key)
-    by_path = _extracted(context, function, document, key)
+    by_path = _extract(context, function, document, key)
     if not text.startswith(("/", "$")) or text == "$":
         return by_path
-    by_key = _extracted(context, function, document, fill(_POINTER, key))
+    by_key = _extract(context, function, document, fill(_POINTER, key))
     return by_key if text[0] == "$" else fill("coalesce($1, $2)", by_key, by_path)
 
 
-def _member_text(context: Context, document: Node, key: Node) -> Node:
+def _extract_member_text(context: Context, document: Node, key: Node) -> Node:
     if not context.is_jsonb(document) or "*" in (context.text(key) or ""):
-        return _member(context, "json_extract_string", document, key)
-    return _unquoted(_member(context, "json_extract", document, key))
+        return _extract_member(context, "json_extract_string", document, key)
+    return _unquote(_extract_member(context, "json_extract", document, key))
 
 
-def _unquoted(member: Node) -> Node:
+def _unquote(member: Node) -> Node:
     """Returns the text of a `jsonb` value, and a string without its quotes."""
     sql: LiteralString = "CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT', 'DOUBLE') THEN $2 ELSE ($1 ->> '$') END"
     value = element_of("JSON[]")
-    return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _jsonb_text(value))))
+    return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _format_jsonb(value))))
 
 
-def _path(context: Context, document: Node, *keys: Node) -> Node | None:
+def _extract_by_keys(context: Context, document: Node, *keys: Node) -> Node | None:
     if not keys[1:] and (context.kind(keys[0]) != "text" or (context.text(keys[0]) or "$").startswith(("$", "/"))):
         return None
     path = reduce(partial(fill, "$1 || $2"), (fill(_STEP, key) for key in keys))
-    return _at_pointer(context, document, path, is_text=function_name(context.node).endswith("text"))
+    return _extract_at_pointer(context, document, path, is_text=function_name(context.node).endswith("text"))
 
 
-def _elements(context: Context, document: Node) -> Node:
+def _unnest_elements(context: Context, document: Node) -> Node:
     name = function_name(context.node)
     is_text, is_binary = name.endswith("text"), name.startswith("jsonb")
     function = "json_extract_string" if is_text and not is_binary else "json_extract"
     parts = call(function, protected(fill(_ARRAY, cast(document, "JSON"))), constant("$[*]"))
     part = cast(restored(element_of("VARCHAR[]")), "JSON" if function == "json_extract" else "VARCHAR")
     if is_binary:
-        part = _unquoted(part) if is_text else cast(_jsonb_text(part), "JSON")
+        part = _unquote(part) if is_text else cast(_format_jsonb(part), "JSON")
     rows = call("unnest", for_each(parts, part))
     return as_kind("jsonb", rows) if is_binary and not is_text else rows
 
 
-def _concatenation(context: Context, *given: Node) -> Node:
-    if all(context.is_untyped(one) or context.kind(one) == "jsonb" for one in given):
+def _concatenate(context: Context, *given: Node) -> Node:
+    if all(context.is_untyped(operand) or context.kind(operand) == "jsonb" for operand in given):
         raise unsupported("|| on jsonb", "json_merge_patch() merges objects")
-    return fill("$1 || $2", *(output(context, one) for one in given))
+    return fill("$1 || $2", *(output(context, operand) for operand in given))
 
 
 RULES: Rules = {
-    "~>(_, _)": _arrow,
-    "~/> ~/>>(_, _)": _at_path,
-    "->>(_, _)": _member_text,
-    "||(jsonb, _)": _concatenation,
-    "||(_, jsonb)": _concatenation,
-    "json_extract_path jsonb_extract_path json_extract_path_text jsonb_extract_path_text(_, _, ...)": _path,
+    "~>(_, _)": _translate_arrow,
+    "~/> ~/>>(_, _)": _extract_at_path,
+    "->>(_, _)": _extract_member_text,
+    "||(jsonb, _)": _concatenate,
+    "||(_, jsonb)": _concatenate,
+    "json_extract_path jsonb_extract_path json_extract_path_text jsonb_extract_path_text(_, _, ...)": _extract_by_keys,
     "json_typeof jsonb_typeof(_)": template("""
         replace(regexp_replace(lower(json_type($1)), '.*int|double', 'number'), 'varchar', 'string')"""),
     "json_array_length jsonb_array_length(_)": template(f"json_array_length({_ARRAY})::INT"),
-    "json_array_elements jsonb_array_elements json_array_elements_text jsonb_array_elements_text(_)": _elements,
+    "json_array_elements jsonb_array_elements json_array_elements_text jsonb_array_elements_text(_)": _unnest_elements,
     "json_object_keys(_)": template(f"unnest(json_keys({_OBJECT}))"),
 }

@@ -45,66 +45,66 @@ Guards = tuple[Node, ...]
 
 
 def guard_aggregates(context: Context) -> None:
-    """DuckDB computes what an aggregate reads also in the rows that FILTER leaves out."""
+    """Guards aggregate arguments with their FILTER, because DuckDB also evaluates them on excluded rows."""
     for node in list(nodes(context.tree)):
         condition = node.get("filter") or node.get("filter_expr")
         if condition and not any(map(is_volatile, nodes(condition))):
             for holder in (*node.get("arguments", ()), *node.get("order_bys", {}).get("orders", ())):
                 value = holder["expression"]
-                if _may_fail(value) and any("scope" in one for one in nodes(value)) and not has_star(value):
-                    holder["expression"] = _if_all((condition,), value)
+                if _may_fail(value) and any("scope" in part for part in nodes(value)) and not has_star(value):
+                    holder["expression"] = _apply_guards((condition,), value)
 
 
 def guard_subqueries(context: Context) -> None:
     context.tree = copied(context.tree)  # a rule may have put one node in several places, with different guards
-    guardian = _Guardian(context)
-    queries = [one for one in nodes(context.tree) if one.get("type") in {"SELECT_NODE", "JOIN"}]
+    guardian = _GuardInserter(context)
+    queries = [node for node in nodes(context.tree) if node.get("type") in {"SELECT_NODE", "JOIN"}]
     for query in reversed(queries):  # inner ones first, because a guarded subquery is copied
-        keys = (one for one in group_keys(query) if one["class"] not in {"CONSTANT", "COLUMN_REF"})
+        keys = (node for node in group_keys(query) if node["class"] not in {"CONSTANT", "COLUMN_REF"})
         grouped = query | {"computed_keys": tuple(map(outline, keys))}
         for field, part in children(query):
             for expression in [part] if "class" in part else operands(part) if field == "modifiers" else []:
-                for one in _conjuncts(expression) if field in _FILTERS else [expression]:
-                    guardian.visit(query if field == "where_clause" else grouped, one, ())
+                for node in _split_conjuncts(expression) if field in _FILTERS else [expression]:
+                    guardian.visit(query if field == "where_clause" else grouped, node, ())
 
 
-def _conjuncts(condition: Node) -> list[Node]:
-    """DuckDB applies the other parts of a filter before such a join."""
+def _split_conjuncts(condition: Node) -> list[Node]:
+    """Splits a condition at AND. The parts need not guard each other, because DuckDB filters before the join."""
     if condition["type"] != "CONJUNCTION_AND":
         return [condition]
-    return [part for one in condition["children"] for part in _conjuncts(one)]
+    return [part for child in condition["children"] for part in _split_conjuncts(child)]
 
 
-class _Guardian:
+class _GuardInserter:
     def __init__(self, context: Context) -> None:
         self._context = context
 
     def visit(self, query: Node, node: Node, guards: Guards) -> None:
-        if not any("subquery" in one for one in nodes(node)):
+        if not any("subquery" in part for part in nodes(node)):
             return
         is_key = _is_computed_key(query, node)
-        if is_key or ((guards or query.get("computed_keys")) and self._aggregates(node)):
+        if is_key or ((guards or query.get("computed_keys")) and self._is_aggregate_or_window(node)):
             query, guards = query | {"computed_keys": ()}, ()
         for operand, own in _guarded_operands(node):
             self.visit(query, operand, guards + own)
-        if "subquery" not in node or not (guards := _repeatable(guards)):
+        if "subquery" not in node or not (guards := _take_repeatable(guards)):
             return
         if "child" in node:
             value = node["child"]
             for field in operands(value) if function_name(value) == "row" else [value]:
                 if _may_fail(field):
-                    _replace(field, _if_all(guards, field))
+                    _replace(field, _apply_guards(guards, field))
         if _may_fail(node["subquery"]) or self._may_have_several_rows(node):
             self._filter(query, node, guards)
 
     def _filter(self, query: Node, node: Node, guards: Guards) -> None:
         """Moves the node into a subquery of its own, which DuckDB joins only with the rows that pass."""
-        guards = tuple(takewhile(lambda one: self._may_move(query, one), guards))
+        guards = tuple(takewhile(lambda part: self._may_move(query, part), guards))
         if not guards or not self._may_move(query, node.get("child", {})):
             return
-        is_needed = column(f"#needed{sum('is_guarded' in one for one in nodes(node))}")
-        passes = self._from_outside(query, _if_all(guards, fill("true"))) | {"alias": name_of(is_needed)}
-        moved = self._from_outside(query, node) | {"alias": ""}
+        is_needed = column(f"#needed{sum('is_guarded' in part for part in nodes(node))}")
+        passes = self._copy_for_subquery(query, _apply_guards(guards, fill("true"))) | {"alias": name_of(is_needed)}
+        moved = self._copy_for_subquery(query, node) | {"alias": ""}
         if _may_correlate(node):
             self._correlate(query, moved["subquery"], is_needed, node)
         rows = select(moved, from_table={"type": "SUBQUERY", "subquery": {"node": select(passes)}})
@@ -112,15 +112,15 @@ class _Guardian:
         _replace(node, fill("(SELECT 1)") | wrapper)
 
     def _may_move(self, query: Node, node: Node) -> bool:
-        """Returns whether `_from_outside` can keep the meaning of an expression."""
+        """Returns whether `_copy_for_subquery` can keep the meaning of an expression."""
         if node.get("class") == "WINDOW" or node.get("type") == "GROUPING_FUNCTION":
             return False
         if self._context.is_aggregate(node):
-            return not any("subquery" in one for one in nodes(node))
+            return not any("subquery" in part for part in nodes(node))
         is_rolled_up = query.get("group_sets", ())[1:] and "class" in node and _is_computed_key(query, node)
-        return not is_rolled_up and all(self._may_move(query, one) for one in operands(node))
+        return not is_rolled_up and all(self._may_move(query, part) for part in operands(node))
 
-    def _from_outside(self, query: Node, expression: Node) -> Node:
+    def _copy_for_subquery(self, query: Node, expression: Node) -> Node:
         """Returns a copy that means the same in a subquery.
 
         There, DuckDB does not recognize a computed key of GROUP BY, so it becomes any_value(). An aggregate belongs to
@@ -131,48 +131,52 @@ class _Guardian:
             if "class" not in node:
                 return copied(node) if "cte_map" in node else None
             if "scope" in node and len(node.get("column_names", ())) == 1:
-                return self._qualified(node)
-            if not self._aggregates(node):
+                return self._qualify(node)
+            if not self._is_aggregate_or_window(node):
                 return call("any_value", copied(node)) if _is_computed_key(query, node) else None
-            if any("scope" in one for one in nodes(node)) or not (outer := self._any_column(query)):
+            if any("scope" in part for part in nodes(node)) or not (outer := self._any_column(query)):
                 return copied(node)
             sql: LiteralString = "($1 IS NULL) IS NOT NULL AND $2"
             return copied(node | {"filter": fill(sql, outer, node.get("filter") or fill("true"))})
 
         return mapped(expression, change)
 
-    def _qualified(self, use: Node) -> Node:
-        """In HAVING, DuckDB would take the name for an alias of the select list."""
+    def _qualify(self, use: Node) -> Node:
+        """Qualifies a column with its table. In HAVING, DuckDB would otherwise treat it as a select-list alias."""
         scope = self._context.scopes.of(use)
-        tables = [one for one in tables_of(scope.source) if table_of(self._context, replace(scope, source=one), use)]
+        tables = [
+            table for table in tables_of(scope.source) if table_of(self._context, replace(scope, source=table), use)
+        ]
         alias = alias_of(tables[0]) if len(tables) == 1 else ""
         return copied(use | {"column_names": [*filter(None, [alias]), *use["column_names"]]})
 
     def _any_column(self, query: Node) -> Node | None:
         scope = self._context.scopes.of(query)
-        paths = ((alias_of(one), name) for one in tables_of(scope.source) for name in self._context.columns(scope, one))
+        paths = (
+            (alias_of(table), name) for table in tables_of(scope.source) for name in self._context.columns(scope, table)
+        )
         return next((column(*filter(None, path)) for path in paths), None)
 
     def _correlate(self, query: Node, subquery: Node, is_needed: Node, node: Node) -> None:
-        """DuckDB computes a part without outer columns even if no row passes, so each gets the column `is_needed`.
+        """Makes uncorrelated parts depend on `is_needed`, because DuckDB would compute them even if no row passes.
 
         The tables of a correlated subquery stay as they are, or DuckDB would compute them once for each outer row.
         """
         is_correlated = partial(self._is_correlated, self._context.scopes.of(node if "scope" in node else query))
         is_alone = not is_correlated(subquery)
-        for part in list(_selects(subquery)):
-            tests = _conjuncts(part["where_clause"]) if part.get("where_clause") else []
+        for part in list(_find_selects(subquery)):
+            tests = _split_conjuncts(part["where_clause"]) if part.get("where_clause") else []
             for test in tests if is_alone or is_correlated(part) else ():
                 is_join = test["type"] == "COMPARE_EQUAL" and part["from_table"]["type"] == "JOIN"
-                is_plain = not any("subquery" in one for one in nodes(test))
+                is_plain = not any("subquery" in child for child in nodes(test))
                 if is_plain and not is_join and _may_fail(test) and not is_correlated(test):
-                    _replace(test, _if_all((is_needed,), test))
+                    _replace(test, _apply_guards((is_needed,), test))
             if is_alone:
                 part["where_clause"] = connected("AND", is_needed, *tests)
 
     def _may_have_several_rows(self, node: Node) -> bool:
         rows = node["subquery"]["node"]
-        is_limited = any(literal_of(one.get("limit", {}), "INTEGER") == "1" for one in rows.get("modifiers", ()))
+        is_limited = any(literal_of(clause.get("limit", {}), "INTEGER") == "1" for clause in rows.get("modifiers", ()))
         is_total = not rows.get("group_expressions") and any(map(self._has_aggregate, rows.get("select_list", ())))
         return node["subquery_type"] == "SCALAR" and not is_limited and not is_total
 
@@ -188,7 +192,7 @@ class _Guardian:
                     return True
         return False
 
-    def _aggregates(self, node: Node) -> bool:
+    def _is_aggregate_or_window(self, node: Node) -> bool:
         return node.get("class") == "WINDOW" or self._context.is_aggregate(node)
 
 
@@ -196,7 +200,7 @@ def _guarded_operands(node: Node) -> Iterator[tuple[Node, Guards]]:
     """Yields each operand with the conditions under which PostgreSQL evaluates it."""
     passed: Guards = ()
     if node.keys().isdisjoint({"query_location", "is_guard"}):  # PostgreSQL does not know the conditions of a rule
-        yield from ((one, passed) for one in operands(node))
+        yield from ((operand, passed) for operand in operands(node))
         return
     if node["class"] == "CASE":
         for check in node["case_checks"]:
@@ -205,15 +209,15 @@ def _guarded_operands(node: Node) -> Iterator[tuple[Node, Guards]]:
             passed += (fill(_GOES_ON["CONJUNCTION_OR"], check["when_expr"]),)
         yield node["else_expr"], passed
         return
-    for one in operands(node):
-        yield one, passed
-        passed += (fill(_GOES_ON[node["type"]], one),) if node["type"] in _GOES_ON else ()
+    for operand in operands(node):
+        yield operand, passed
+        passed += (fill(_GOES_ON[node["type"]], operand),) if node["type"] in _GOES_ON else ()
 
 
-def _if_all(guards: Guards, value: Node) -> Node:
+def _apply_guards(guards: Guards, value: Node) -> Node:
     """Nests the guards, because each may fail unless those before it hold."""
-    for one in reversed(guards):
-        value = fill("CASE WHEN $1 THEN $2 END", one, value) | {"is_guard": True}
+    for guard in reversed(guards):
+        value = fill("CASE WHEN $1 THEN $2 END", guard, value) | {"is_guard": True}
     return copied(value)
 
 
@@ -223,12 +227,12 @@ def _replace(node: Node, new: Node) -> None:
     node.update(new, alias=alias)
 
 
-def _selects(node: Node) -> Iterator[Node]:
+def _find_selects(node: Node) -> Iterator[Node]:
     """Yields the caller's SELECTs in a query, apart from those within expressions."""
     if node.get("type") == "SELECT_NODE" and "scope" in node:
         yield node
     for _, child in children(node):
-        yield from () if "class" in child else _selects(child)
+        yield from () if "class" in child else _find_selects(child)
 
 
 def _is_computed_key(query: Node, node: Node) -> bool:
@@ -236,19 +240,25 @@ def _is_computed_key(query: Node, node: Node) -> bool:
 
 
 def _may_correlate(node: Node) -> bool:
-    """DuckDB supports neither IN with several columns nor a computed LIMIT or a sample in a correlated subquery."""
+    """Returns whether the subquery can be made correlated.
+
+    DuckDB does not support multi-column IN, a computed LIMIT or a sample in a correlated subquery.
+    """
     parts = list(nodes(node))
-    limits = (one[field] for one in parts if one.get("type") == "LIMIT_MODIFIER" for field in one.keys() & _LIMITS)
-    is_unsupported = any("sample" in one or one.get("type") == "PIVOT" for one in parts)
-    has_row = any("subquery" in one and function_name(one.get("child", {})) == "row" for one in parts)
-    return not is_unsupported and not has_row and not any("subquery" in part for one in limits for part in nodes(one))
+    limits = (item[field] for item in parts if item.get("type") == "LIMIT_MODIFIER" for field in item.keys() & _LIMITS)
+    is_unsupported = any("sample" in item or item.get("type") == "PIVOT" for item in parts)
+    has_row = any("subquery" in item and function_name(item.get("child", {})) == "row" for item in parts)
+    return not is_unsupported and not has_row and not any("subquery" in part for item in limits for part in nodes(item))
 
 
-def _repeatable(guards: Guards) -> Guards:
-    """A guard with a subquery holds copies of those before it, so their total size is limited."""
-    sizes = accumulate(sum(1 for _ in nodes(one)) for one in guards[:GUARDS_MAX])
-    fitting = (one for one, size in zip(guards, sizes, strict=False) if size <= GUARD_NODES_MAX)
-    return tuple(takewhile(lambda one: not any(map(is_volatile, nodes(one))), fitting))
+def _take_repeatable(guards: Guards) -> Guards:
+    """Returns the leading guards that are non-volatile and small enough to repeat.
+
+    The size is limited because a guard with a subquery contains copies of all earlier guards.
+    """
+    sizes = accumulate(sum(1 for _ in nodes(guard)) for guard in guards[:GUARDS_MAX])
+    fitting = (guard for guard, size in zip(guards, sizes, strict=False) if size <= GUARD_NODES_MAX)
+    return tuple(takewhile(lambda guard: not any(map(is_volatile, nodes(guard))), fitting))
 
 
 def _may_fail(node: Node) -> bool:
@@ -256,4 +266,4 @@ def _may_fail(node: Node) -> bool:
         is_safe = node["type_expr"]["type_name"] == "DOUBLE" and node.keys().isdisjoint({"query_location", "origin"})
         return not is_safe or node["child"]["class"] == "CONSTANT" or _may_fail(node["child"])
     is_failing = _MAY_FAIL.fullmatch(function_name(node))
-    return bool(is_failing) or any(_may_fail(one) for _, one in children(node))
+    return bool(is_failing) or any(_may_fail(child) for _, child in children(node))

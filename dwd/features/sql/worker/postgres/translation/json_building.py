@@ -28,11 +28,11 @@ def _is_binary(context: Context) -> bool:
     return "jsonb" in context.node["function_name"].lower()
 
 
-def _document(context: Context, text: Node) -> Node:
+def _as_document(context: Context, text: Node) -> Node:
     return as_kind("jsonb" if _is_binary(context) else "json", cast(text, "JSON"))
 
 
-def _text(context: Context, value: Node) -> Node:
+def _encode(context: Context, value: Node) -> Node:
     """Returns the JSON of a value as text, and NULL for NULL."""
     name = context.type_of(value)
     match kind_of(name):
@@ -41,10 +41,10 @@ def _text(context: Context, value: Node) -> Node:
         case "float" | "real":
             return fill(r"""regexp_replace($1, '^-?[IN].*', '"\0"')""", by_type(context, value))
         case "array":
-            return _array(context, value, name, ",")
+            return _encode_array(context, value, name, ",")
         case "struct" | "tuple" if '"NULL"' not in name:
             pairs = [(constant(key), one) for key, one in fields_of(context, value).items()]
-            return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", value, _object(context, pairs, ":", ","))
+            return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", value, _encode_object(context, pairs, ":", ","))
         case "timestamp" | "timestamptz":
             value = fill(r"regexp_replace(replace($1::VARCHAR, ' ', 'T'), '[+-]\d\d$', '\0:00')", value)
         case "bytea" | "interval":
@@ -54,56 +54,62 @@ def _text(context: Context, value: Node) -> Node:
     return fill("to_json($1)::VARCHAR", value)
 
 
-def _member(context: Context, value: Node) -> Node:
-    return fill("coalesce($1, 'null')", _text(context, value))
+def _encode_member(context: Context, value: Node) -> Node:
+    return fill("coalesce($1, 'null')", _encode(context, value))
 
 
-def _array(context: Context, values: Node, array_type: str, comma: str) -> Node:
-    texts = for_each(values, _member(context, element_of(array_type)))
+def _encode_array(context: Context, values: Node, array_type: str, comma: str) -> Node:
+    texts = for_each(values, _encode_member(context, element_of(array_type)))
     return fill("'[' || $1 || ']'", joined(texts, constant(", " if _is_binary(context) else comma)))
 
 
-def _object(context: Context, pairs: list[tuple[Node, Node]], colon: str, comma: str) -> Node:
+def _encode_object(context: Context, pairs: list[tuple[Node, Node]], colon: str, comma: str) -> Node:
     if _is_binary(context):
         known = {(context.text(key) or "").encode(): (key, value) for key, value in pairs}
         if b"" in known:
-            return _of_pairs(context, call("list_value", *(_pair(context, *one) for one in pairs)))
+            return _encode_pairs(context, call("list_value", *(_make_pair(context, *pair) for pair in pairs)))
         pairs, colon, comma = [known[key] for key in sorted(known, key=lambda key: (len(key), key))], ": ", ", "
-    members = (call("concat", fill(_KEY, as_text(context, k)), constant(colon), _member(context, v)) for k, v in pairs)
+    members = (
+        call("concat", fill(_KEY, as_text(context, k)), constant(colon), _encode_member(context, v)) for k, v in pairs
+    )
     return fill("'{' || $1 || '}'", call("concat_ws", constant(comma), constant(None), *members))
 
 
-def _pair(context: Context, key: Node, value: Node) -> Node:
-    return call("row", as_text(context, key), _member(context, value))
+def _make_pair(context: Context, key: Node, value: Node) -> Node:
+    return call("row", as_text(context, key), _encode_member(context, value))
 
 
-def _of_pairs(context: Context, pairs: Node) -> Node:
+def _encode_pairs(context: Context, pairs: Node) -> Node:
     space = constant("" if _is_binary(context) else " ")
     member = fill("""$1 || $2 || ': ' || "#element"[2]""", fill(_KEY, fill('"#element"[1]')), space)
     members = for_each(fill(_SORTED, pairs) if _is_binary(context) else pairs, member)
     return fill("'{' || $2 || $1 || $2 || '}'", joined(members, constant(", ")), space)
 
 
-def _built(context: Context, *given: Node) -> Node:
+def _translate_builder(context: Context, *given: Node) -> Node:
     if function_name(context.node).endswith("array"):
-        members = call("concat_ws", constant(", "), constant(None), *(_member(context, one) for one in given))
-        return _document(context, fill("'[' || $1 || ']'", members))
+        members = call("concat_ws", constant(", "), constant(None), *(_encode_member(context, item) for item in given))
+        return _as_document(context, fill("'[' || $1 || ']'", members))
     if len(given) % 2:
         raise Failure.INVALID_QUERY.error("a key of a JSON object has no value", hint="give keys and values in turn")
-    return _document(context, _object(context, list(zip(given[::2], given[1::2], strict=True)), " : ", ", "))
+    return _as_document(context, _encode_object(context, list(zip(given[::2], given[1::2], strict=True)), " : ", ", "))
 
 
-def _aggregated(context: Context, *given: Node) -> Node:
+def _translate_aggregate(context: Context, *given: Node) -> Node:
     if given[1:]:
-        return _document(context, _of_pairs(context, call("list", _pair(context, *given), like=context.node)))
+        return _as_document(
+            context, _encode_pairs(context, call("list", _make_pair(context, *given), like=context.node))
+        )
     comma = ", \n " if context.kind(given[0]) in {"array", "struct", "tuple"} else ", "
     values = call("list", *given, like=context.node)
-    return _document(context, _array(context, values, f"{context.type_of(given[0])}[]", comma))
+    return _as_document(context, _encode_array(context, values, f"{context.type_of(given[0])}[]", comma))
 
 
 RULES: Rules = {
-    "to_json to_jsonb row_to_json array_to_json(_)": lambda context, value: _document(context, _text(context, value)),
-    "json_agg jsonb_agg(_)": _aggregated,
-    "json_object_agg jsonb_object_agg(_, _)": _aggregated,
-    "json_build_object jsonb_build_object json_build_array jsonb_build_array(...)": _built,
+    "to_json to_jsonb row_to_json array_to_json(_)": lambda context, value: _as_document(
+        context, _encode(context, value)
+    ),
+    "json_agg jsonb_agg(_)": _translate_aggregate,
+    "json_object_agg jsonb_object_agg(_, _)": _translate_aggregate,
+    "json_build_object jsonb_build_object json_build_array jsonb_build_array(...)": _translate_builder,
 }

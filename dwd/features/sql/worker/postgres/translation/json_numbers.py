@@ -33,7 +33,8 @@ def without_exponent(number: Node) -> Node:
 
 
 def protected(document: Node, path: Node | None = None) -> Node:
-    """Returns the text of a document. It is changed only if the part at the path can hold a number, to save time.
+    """Returns a document's text with its numbers quoted to keep their digits. To save time, it does so only if the
+    value at `path` can contain a number.
 
     A repeated key is an error, because DuckDB takes its first value and PostgreSQL its last.
     """
