@@ -50,8 +50,8 @@ async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reaso
 
 
 def stopped(upgrade: Upgrade) -> DwError:
-    what, other = ("rollback", "rollback --force") if upgrade.going_back else ("upgrade", "rollback")
-    hint = f"fix the cause and run `dwctl upgrade resume`, or run `dwctl upgrade {other}`"
+    what, command = ("rollback", "rollback --force") if upgrade.going_back else ("upgrade", "rollback")
+    hint = f"fix the cause and run `dwctl upgrade resume`, or run `dwctl upgrade {command}`"
     return Conflict("upgrade.stopped", f"the {what} has stopped: {upgrade.reason}", hint=hint)
 
 

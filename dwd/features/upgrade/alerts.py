@@ -1,4 +1,4 @@
-"""Rules about upgrades that an operator has walked away from."""
+"""Defines alerts for upgrades that were left unfinished."""
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit

@@ -1,4 +1,4 @@
-"""Does once, in the template, what libraries do at their first use. A worker could not: it can import nothing.
+"""Triggers the libraries' lazy initialization in the template, because a worker cannot import anything.
 
 Hazard: nothing here may leave a thread behind, because the template forks.
 """

@@ -1,4 +1,4 @@
-"""What the steps of a worker's pipeline work with."""
+"""Defines the state that the steps of a worker's pipeline share."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Query:
     """The one query of this process. Nothing that is made for it needs to be cleaned up."""
 
     connection: DuckDBPyConnection
-    """Its settings are locked."""
+    """The DuckDB connection, whose settings are locked."""
     files: FoundFiles
     daemon: Daemon
     statement: Statement

@@ -1,6 +1,6 @@
-"""What a worker gives up before it sees a query, in case a query ever breaks out of DuckDB.
+"""Sandboxes a worker before it receives a query, in case the query escapes from DuckDB.
 
-Each step takes hold or not, by the kernel and by the daemon's privileges. The worker tells the daemon which did.
+Which steps succeed depends on the kernel and the daemon's privileges. The worker reports them to the daemon.
 
 Source: namespaces(7), user_namespaces(7), capabilities(7), prctl(2), getrlimit(2), sched(7), seccomp(2), clone(2).
 Hazard: most steps bind only the calling thread and those that it starts later. So they come before any thread does.
@@ -52,12 +52,12 @@ _ALLOW, _FAIL = 0x7FFF_0000, 0x5_0000
 
 def leave_network() -> bool:
     """Moves this process into a network without interfaces. Returns whether the kernel allowed it."""
-    if _holds(lambda: call("unshare", _NEW_NETWORK)):
+    if _succeeds(lambda: call("unshare", _NEW_NETWORK)):
         return True
     # Some kernels grant a user namespace and then refuse its map. There is no way back from that, so a child tries.
     if (child := os.fork()) == 0:
-        os._exit(0 if _holds(_leave_network_unprivileged) else 1)
-    return os.waitpid(child, 0)[1] == 0 and _holds(_leave_network_unprivileged)
+        os._exit(0 if _succeeds(_leave_network_unprivileged) else 1)
+    return os.waitpid(child, 0)[1] == 0 and _succeeds(_leave_network_unprivileged)
 
 
 def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
@@ -67,8 +67,8 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
     os.chdir(directory)
     os.umask(0o077)
     _close_all_but(descriptors)
-    _lower(resource.RLIMIT_CORE, 0)
-    _lower(resource.RLIMIT_NOFILE, OPEN_FILES_MAX)
+    _lower_limit(resource.RLIMIT_CORE, 0)
+    _lower_limit(resource.RLIMIT_NOFILE, OPEN_FILES_MAX)
     steps: dict[Protection, Callable[[], object]] = {
         **({Protection.LOW_PRIORITY: _yield_to_others} if low_priority else {}),
         Protection.FIRST_TO_KILL: lambda: Path("/proc/self/oom_score_adj").write_bytes(b"1000"),
@@ -78,7 +78,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
         Protection.LANDLOCK: landlock.confine_to_working_directory,
         Protection.NO_FORKS: forbid_forks,
     }
-    protections = {protection for protection, step in steps.items() if _holds(step)}
+    protections = {protection for protection, step in steps.items() if _succeeds(step)}
     die_with_parent()  # only now, because a change of user undoes it
     if os.getppid() != template:
         os._exit(1)
@@ -86,14 +86,14 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
 
 
 def limit(limits: Limits) -> None:
-    """Has the kernel stop what the daemon is too late for. The daemon's own limits are the exact ones."""
-    _lower(resource.RLIMIT_DATA, 2 * limits.memory_bytes + UNTOUCHED_BYTES)
-    _lower(resource.RLIMIT_FSIZE, 2 * limits.temporary_bytes)
-    _lower(resource.RLIMIT_CPU, math.ceil(limits.seconds + 1) * (os.cpu_count() or limits.threads))
+    """Sets generous kernel limits as a backstop, in case the daemon enforces the exact limits too late."""
+    _lower_limit(resource.RLIMIT_DATA, 2 * limits.memory_bytes + UNTOUCHED_BYTES)
+    _lower_limit(resource.RLIMIT_FSIZE, 2 * limits.temporary_bytes)
+    _lower_limit(resource.RLIMIT_CPU, math.ceil(limits.seconds + 1) * (os.cpu_count() or limits.threads))
 
 
 def forbid_forks() -> None:
-    """Needs no_new_privs to be set. Raises OSError."""
+    """Installs a seccomp filter that forbids new processes. Requires no_new_privs. Raises OSError."""
     if (machine := _MACHINES.get((os.uname().machine, struct.calcsize("P")))) is None:
         raise OSError(errno.ENOSYS, "system call numbers are unknown for this CPU architecture")
     architecture, clone, forks = machine
@@ -106,11 +106,11 @@ def forbid_forks() -> None:
     program += [(_IF_EQUAL, 0, 1, _CLONE3), (_RETURN, 0, 0, _FAIL | errno.ENOSYS)]
     program += [(_IF_EQUAL, 0, 3, clone), (_LOAD, 0, 0, _FIRST_ARGUMENT), (_IF_SET, 1, 0, _CLONE_THREAD), refuse]
     program += [(_RETURN, 0, 0, _ALLOW)]
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *one) for one in program))
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *instruction) for instruction in program))
     call("prctl", _SET_SECCOMP, _MODE_FILTER, struct.pack("HP", len(program), ctypes.addressof(code)), 0, 0)
 
 
-def _holds(step: Callable[[], object]) -> bool:
+def _succeeds(step: Callable[[], object]) -> bool:
     try:
         step()
     except OSError:
@@ -126,37 +126,37 @@ def _leave_network_unprivileged() -> None:
 
 
 def _close_all_but(descriptors: Collection[int]) -> None:
-    """The standard streams lead nowhere, so that nothing of a query gets into the daemon's log."""
+    """Closes other descriptors, and sends the standard streams to /dev/null so that no query data is logged."""
     nowhere = os.open(os.devnull, os.O_RDWR)
     for stream in range(3):
         os.dup2(nowhere, stream)
     first = 3
-    for kept in (*sorted(descriptors), os.sysconf("SC_OPEN_MAX")):
-        os.closerange(first, kept)
-        first = kept + 1
+    for descriptor in (*sorted(descriptors), os.sysconf("SC_OPEN_MAX")):
+        os.closerange(first, descriptor)
+        first = descriptor + 1
 
 
-def _lower(kind: int, most: int) -> None:
+def _lower_limit(kind: int, most: int) -> None:
     _, hard = resource.getrlimit(kind)
     most = most if hard == resource.RLIM_INFINITY else min(most, hard)
     resource.setrlimit(kind, (most, most))
 
 
 def _yield_to_others() -> None:
-    """Unless it is set apart, the priority at the disks follows this one."""
+    """Lowers the CPU priority. The I/O priority follows it unless it was set separately."""
     os.nice(NICE)  # first, because the next call may be missing or refused
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def _become_own_user() -> None:
-    """Only root can. A container may know too few users for one each."""
+    """Switches to a per-worker user, or to nobody if a container has too few user IDs. Requires root."""
     os.setgroups([])
     user = NOBODY
     with suppress(OSError):
         os.chown(".", FIRST_USER + os.getpid(), -1)
         user = FIRST_USER + os.getpid()
     os.chown(".", user, user)
-    _lower(resource.RLIMIT_NPROC, THREADS_MAX)  # it counts for a whole user, so only here is it safe to set
+    _lower_limit(resource.RLIMIT_NPROC, THREADS_MAX)  # it counts for a whole user, so only here is it safe to set
     os.setresgid(user, user, user)
     os.setresuid(user, user, user)
 

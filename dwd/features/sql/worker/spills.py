@@ -46,7 +46,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         self._stored_bytes = self._nonce = 0
 
     def allow(self, bytes_max: int) -> None:
-        """Call it before the first write. It makes a new key, because all workers inherit this object."""
+        """Sets the size limit and creates a fresh key, because all workers inherit this object. Call before writing."""
         self._bytes_max, self._cipher = bytes_max, AESGCM(os.urandom(32))
 
     def isdir(self, path: str) -> bool:
@@ -56,7 +56,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         return path in self._sizes
 
     def ls(self, *_: Any, **__: Any) -> list[str]:
-        """DuckDB lists the directory only to clear it, which the template does."""
+        """Returns nothing. DuckDB lists the directory only to clear it, and the template does that."""
         return []
 
     def size(self, path: str) -> int:
@@ -66,31 +66,31 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         return dt.datetime.fromtimestamp(0, dt.UTC)
 
     def touch(self, *_: Any, **__: Any) -> None:
-        """DuckDB's client calls this to shorten a file, and does not say by how much. So the file keeps its size."""
+        """Does nothing. DuckDB calls this to truncate a file, but does not pass the new size."""
 
     def open(self, path: str, *_: Any, **__: Any) -> SpillFile:
-        with self._descriptor(path):
+        with self._open_locked(path):
             self._sizes.setdefault(path, 0)
         return SpillFile(self, path)
 
     def rm(self, path: str, *_: Any, **__: Any) -> None:
         with self._lock:
-            self._stored_bytes -= len(_pages(0, self._sizes.pop(path, 0))) * STORED_BYTES
-            _local(path).unlink(missing_ok=True)
+            self._stored_bytes -= len(_page_range(0, self._sizes.pop(path, 0))) * STORED_BYTES
+            _to_local_path(path).unlink(missing_ok=True)
 
     def read_at(self, path: str, start: int, length: int) -> bytes:
-        with self._descriptor(path) as descriptor:
+        with self._open_locked(path) as descriptor:
             end = max(start, min(start + length, self._sizes[path]))
-            plain = b"".join(self._page(path, descriptor, page) for page in _pages(start, end))
+            plain = b"".join(self._page(path, descriptor, page) for page in _page_range(start, end))
         return plain[start % PAGE_BYTES :][: end - start]
 
     def write_at(self, path: str, start: int, data: bytes) -> None:
-        with self._descriptor(path) as descriptor:
+        with self._open_locked(path) as descriptor:
             size, end = self._sizes[path], start + len(data)
-            self._stored_bytes += max(0, len(_pages(0, end)) - len(_pages(0, size))) * STORED_BYTES
+            self._stored_bytes += max(0, len(_page_range(0, end)) - len(_page_range(0, size))) * STORED_BYTES
             if self._stored_bytes > self._bytes_max:
                 self._fail(out_of_temporary_space(self._bytes_max))
-            for page in _pages(start, end):
+            for page in _page_range(start, end):
                 begins = page * PAGE_BYTES
                 plain = data[max(0, begins - start) : begins + PAGE_BYTES - start]
                 if len(plain) < PAGE_BYTES:
@@ -108,11 +108,11 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         return self._cipher.decrypt(stored[:NONCE_BYTES], stored[NONCE_BYTES:], f"{page}{path}".encode())
 
     @contextmanager
-    def _descriptor(self, path: str) -> Iterator[int]:
-        """Ends the query where the file fails."""
+    def _open_locked(self, path: str) -> Iterator[int]:
+        """Opens a spill file under the lock. An I/O or decryption error ends the query."""
         try:
             with self._lock:
-                descriptor = os.open(_local(path), os.O_RDWR | os.O_CREAT, 0o600)
+                descriptor = os.open(_to_local_path(path), os.O_RDWR | os.O_CREAT, 0o600)
                 try:
                     yield descriptor
                 finally:
@@ -124,7 +124,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
 
 
 class SpillFile:
-    """Hazard: several threads seek and then read or write without a lock. So each has a position of its own."""
+    """An open spill file. Hazard: threads seek and then read or write without a lock, so each has its own position."""
 
     def __init__(self, spills: Spills, path: str) -> None:
         self._spills, self._path = spills, path
@@ -148,12 +148,12 @@ class SpillFile:
         return len(data)
 
     def close(self) -> None:
-        """There is nothing to give back."""
+        """Does nothing, because the file holds no resources."""
 
 
-def _pages(start: int, end: int) -> range:
+def _page_range(start: int, end: int) -> range:
     return range(start // PAGE_BYTES, -(-end // PAGE_BYTES))
 
 
-def _local(path: str) -> Path:
+def _to_local_path(path: str) -> Path:
     return Path(path.rpartition("/")[2])

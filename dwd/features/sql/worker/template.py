@@ -1,6 +1,6 @@
-"""The template: it forks a worker when the daemon says so, kills it when the daemon says so, and cleans up after it.
+"""Runs the template process, a fork server that starts, kills and cleans up workers for the daemon.
 
-Invariants: it never sees a query or its data, and it has one thread, so a fork of it is clean and whole.
+Invariants: it never sees a query or its data. It has one thread, so it is safe to fork.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.runtime.processes import POLL_SECONDS
 
 
 class Template:
-    """The template's own process. `isolated` says that this process has left the network."""
+    """The fork server. `isolated` means that this process has no network access."""
 
     def __init__(self, control: socket.socket, directory: Path, *, isolated: bool, low_priority: bool) -> None:
         self._control = control
@@ -38,8 +38,8 @@ class Template:
         self._directory.mkdir(mode=0o700, exist_ok=True)
 
     def serve(self) -> NoReturn:
-        """Obeys the daemon until that hangs up or dies."""
-        while self._obey():
+        """Handles commands until the daemon disconnects or dies, and then cleans up and exits."""
+        while self._handle_command():
             self._reap(os.WNOHANG)
         for number in tuple(self._workers):
             self._kill(number)
@@ -47,7 +47,7 @@ class Template:
         shutil.rmtree(self._directory, ignore_errors=True)
         os._exit(0)
 
-    def _obey(self) -> bool:
+    def _handle_command(self) -> bool:
         poll = select.poll()
         poll.register(self._control, select.POLLIN)
         if not poll.poll(POLL_SECONDS * 1000 if self._dying else None):
@@ -66,7 +66,7 @@ class Template:
         try:
             (self._directory / str(number)).mkdir(mode=0o700, parents=True)
             if (process := os.fork()) == 0:
-                self._work(number, descriptors)
+                self._run_worker(number, descriptors)
             self._workers[number] = process
         except OSError:
             traceback.print_exc()  # for the daemon's log; the daemon itself sees the line close
@@ -74,7 +74,7 @@ class Template:
             for descriptor in descriptors:
                 os.close(descriptor)
 
-    def _work(self, number: int, descriptors: list[int]) -> NoReturn:
+    def _run_worker(self, number: int, descriptors: list[int]) -> NoReturn:
         try:
             self._control.close()
             protections = sandbox.enter(self._directory / str(number), descriptors, low_priority=self._low_priority)

@@ -44,7 +44,7 @@ def call(name: str, *given: Node, like: Node | None = None) -> Node:
     return (unannotated(like) if like else plain) | {
         "function_name": name,
         "qualified_name": {"path": [name]},
-        "arguments": [{"expression": one} for one in given],
+        "arguments": [{"expression": argument} for argument in given],
     }
 
 
@@ -54,7 +54,13 @@ def unannotated(node: Node) -> Node:
 
 
 def cast(child: Node, kind: str) -> Node:
-    return {"class": "CAST", "type": "OPERATOR_CAST", "child": child, "type_expr": _type(kind), "bound_type": kind}
+    return {
+        "class": "CAST",
+        "type": "OPERATOR_CAST",
+        "child": child,
+        "type_expr": _build_type(kind),
+        "bound_type": kind,
+    }
 
 
 def column(*path: str) -> Node:
@@ -71,8 +77,8 @@ def select(*items: Node, **clauses: object) -> Node:
 
 def digits_of(kind: str) -> tuple[int, int]:
     """Returns the precision and scale of a DECIMAL, and zeros for any other type."""
-    found = _DECIMAL.fullmatch(kind)
-    return (int(found[1]), int(found[2])) if found else (0, 0)
+    match = _DECIMAL.fullmatch(kind)
+    return (int(match[1]), int(match[2])) if match else (0, 0)
 
 
 def operands(node: Node) -> Iterator[Node]:
@@ -101,44 +107,44 @@ def copied(node: Node) -> Node:
 def fill(template: LiteralString, *given: Node) -> Node:
     """Returns the expression of a template, with the given nodes in the places of $1, $2 and so on."""
     places = {str(number): node for number, node in enumerate(given, 1)}
-    filled = mapped(_parsed(template), lambda node: places.get(node.get("identifier", "")))
+    filled = mapped(_parse_template(template), lambda node: places.get(node.get("identifier", "")))
     if all(template.count(f"${number}") < 2 or _may_repeat(node) for number, node in places.items()):
         return filled
-    return _with_variables(filled, given)
+    return _bind_variables(filled, given)
 
 
 def evaluating_once(expression: Node, given: Sequence[Node]) -> Node:
     """Returns an equal expression that repeats none of the given operands that are large or volatile."""
-    known = {id(one): one for one in given}
+    known = {id(operand): operand for operand in given}
 
     def uses(node: Node) -> list[int]:
-        return [id(node)] if id(node) in known else [use for one in operands(node) for use in uses(one)]
+        return [id(node)] if id(node) in known else [use for operand in operands(node) for use in uses(operand)]
 
     repeated = {use for use, count in Counter(uses(expression)).items() if count > 1 and not _may_repeat(known[use])}
     if not repeated:
         return expression
     part = expression  # the smallest one with all repetitions, because a lambda can hold no unnest
-    while len(inner := [one for one in operands(part) if not repeated.isdisjoint(uses(one))]) == 1:
+    while len(inner := [operand for operand in operands(part) if not repeated.isdisjoint(uses(operand))]) == 1:
         (part,) = inner
     if part.get("distinct"):  # its ORDER BY must repeat the argument
         return expression
-    new = _with_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
+    new = _bind_variables(part, [known[use] for use in dict.fromkeys(uses(part))])
     new |= {field: part[field] for field in part.keys() & {"bound_type", "postgres_kind"}}
     return mapped(expression, lambda node: new if node is part else known.get(id(node)))
 
 
-def _with_variables(expression: Node, given: Sequence[Node]) -> Node:
-    computed = [one for one in given if one["class"] not in {"CONSTANT", "PARAMETER"}]
-    variables = {id(one): fill('"#operands"[$1]', constant(at)) for at, one in enumerate(computed, 1)}
+def _bind_variables(expression: Node, given: Sequence[Node]) -> Node:
+    computed = [node for node in given if node["class"] not in {"CONSTANT", "PARAMETER"}]
+    variables = {id(node): fill('"#operands"[$1]', constant(index)) for index, node in enumerate(computed, 1)}
     body = mapped(expression, lambda node: variables.get(id(node)))
     return fill('list_transform([$1], lambda "#operands": $2)[1]', call("row", *computed), body)
 
 
 def printed(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
     """Returns the text of a query. DuckDB reads only 256 levels of JSON, so deeper expressions are printed apart."""
-    deep = {f"#{secrets.token_hex(16)}": node for node in _deep(query, 0)}
+    deep = {f"#{secrets.token_hex(16)}": node for node in _find_deep_nodes(query, 0)}
     if deep:
-        marks = {id(one): column(name) | {"alias": one.get("alias", "")} for name, one in deep.items()}
+        marks = {id(node): column(name) | {"alias": node.get("alias", "")} for name, node in deep.items()}
         query = mapped(query, lambda node: marks.get(id(node)))
     written = json.dumps({"error": False, "statements": [{"node": query}]})
     try:
@@ -151,16 +157,16 @@ def printed(connection: duckdb.DuckDBPyConnection, query: Node) -> str:
     return text
 
 
-def _deep(node: Node, depth: int) -> Iterator[Node]:
+def _find_deep_nodes(node: Node, depth: int) -> Iterator[Node]:
     for field, child in children(node):
         if depth > PRINTED_DEPTH_MAX and field != "function" and child.get("class") in {"FUNCTION", "CASE", "CAST"}:
             yield child
         else:
-            yield from _deep(child, depth + 1)
+            yield from _find_deep_nodes(child, depth + 1)
 
 
 @lru_cache(maxsize=512)
-def _parsed(template: LiteralString) -> Node:
+def _parse_template(template: LiteralString) -> Node:
     expression: Node = parse("SELECT " + template, int)["select_list"][0]
     for node in nodes(expression):
         node.pop("query_location", None)
@@ -173,20 +179,22 @@ def is_volatile(node: Node) -> bool:
 
 def _may_repeat(operand: Node) -> bool:
     parts = enumerate(nodes(operand))
-    return all(at < REPEATED_NODES_MAX and not is_volatile(one) for at, one in parts)
+    return all(index < REPEATED_NODES_MAX and not is_volatile(part) for index, part in parts)
 
 
-def _type(kind: str) -> Node:
+def _build_type(kind: str) -> Node:
     name = _SHORT_NAMES.get(kind, kind)
     parts: list[Node] = []
     if kind.endswith("]"):
-        name, parts = "list", [_type(kind.rpartition("[")[0])]
+        name, parts = "list", [_build_type(kind.rpartition("[")[0])]
     elif kind.startswith("DECIMAL("):
         name, parts = "DECIMAL", list(map(constant, digits_of(kind)))
     elif kind.startswith(("STRUCT(", "MAP(", "TUPLE(", "UNION(")):
         name = kind.partition("(")[0]
         fields = DuckDBPyType(kind).children[name == "UNION" :]
-        parts = [_type(str(one)) | {"alias": "" if name in {"MAP", "TUPLE"} else field} for field, one in fields]
+        parts = [
+            _build_type(str(child)) | {"alias": "" if name in {"MAP", "TUPLE"} else field} for field, child in fields
+        ]
     elif kind.startswith(("ENUM", "VARCHAR")):
         name = "VARCHAR"
     return {"class": "TYPE", "type": "TYPE", "type_name": name, "qualified_name": {"path": [name]}, "children": parts}

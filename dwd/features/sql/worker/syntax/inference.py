@@ -32,7 +32,7 @@ INTEGERS = frozenset(
 _IN_SCOPE = frozenset({"COLUMN_REF", "SUBQUERY", "POSITIONAL_REFERENCE"})
 _NOT_BOUND = (duckdb.ProgrammingError, duckdb.DataError, duckdb.NotSupportedError)
 _NUMBERED = re.compile(r"(.*)[_:]\d+")
-"""The name that DuckDB gives a column of a subquery if its own is taken."""
+"""Matches the name that DuckDB gives a subquery column whose own name is taken."""
 
 
 class TypedTree:
@@ -55,13 +55,13 @@ class TypedTree:
         )
         reads = (View(name=read.name, pattern="", format="") for read in checked.reads)
         self._catalogue = Catalogue(tables=checked.tables, views=(*checked.views, *reads))
-        self._columns = {table.name: {one.name: one.type for one in table.columns} for table in checked.tables}
-        self._files = {fold(one.name) for one in checked.views} | {one.name for one in checked.reads}
+        self._columns = {table.name: {item.name: item.type for item in table.columns} for table in checked.tables}
+        self._files = {fold(item.name) for item in checked.views} | {item.name for item in checked.reads}
         self._known: dict[object, str] = {}
         self._probes: dict[str, DuckDBPyType | None] = {}
         self._visible: dict[tuple[int, str], dict[str, str]] = {}
         self._stand_ins: dict[int, Node] = {}
-        """For the entry of a WITH query, one of typed NULLs."""
+        """For each WITH query, a substitute that selects typed NULLs."""
 
     def confirmed(self, text: str) -> tuple[Node, Names]:
         """Parses a printed text. Raises a DwError if it names a table or function that this query may not use."""
@@ -70,17 +70,17 @@ class TypedTree:
 
     def columns(self, scope: Scope, source: Node, table: str = "") -> dict[str, str]:
         """Returns the names and types of `*` or `table.*` in a source. It is empty if they do not bind."""
-        for one in tables_of(source):
-            if (entry := scope.with_query(one)) and id(entry) not in self._stand_ins:
-                found = self._star(scope, one | {"column_name_alias": []}, "")
-                is_typed = found and not any('"NULL"' in kind for kind in found.values())
-                self._stand_ins[id(entry)] = _stand_in(entry["key"], found) if is_typed else entry
-        return self._star(scope, source, table)
+        for joined in tables_of(source):
+            if (entry := scope.with_query(joined)) and id(entry) not in self._stand_ins:
+                types = self._bind_star(scope, joined | {"column_name_alias": []}, "")
+                is_typed = types and not any('"NULL"' in kind for kind in types.values())
+                self._stand_ins[id(entry)] = _build_stub(entry["key"], types) if is_typed else entry
+        return self._bind_star(scope, source, table)
 
-    def _star(self, scope: Scope, source: Node, table: str) -> dict[str, str]:
+    def _bind_star(self, scope: Scope, source: Node, table: str) -> dict[str, str]:
         query = select(STAR | {"relation_name": table}, from_table=source)
         rows = {"type": "SUBQUERY", "alias": "#row", "subquery": {"node": query}}
-        row = self._probe(self._in_scope(replace(scope, source=rows), column("#row")))
+        row = self._probe(self._wrap_in_scope(replace(scope, source=rows), column("#row")))
         return {name: str(kind) for name, kind in row.children} if row is not None and row.id == "struct" else {}
 
     def type_of(self, node: Node) -> str:
@@ -89,37 +89,37 @@ class TypedTree:
             node["bound_type"] = ""  # an alias may refer to itself
             literal = node.get("literal", {})
             if literal.get("kind") == "STRING":
-                found = "VARCHAR"
+                type_name = "VARCHAR"
             elif literal.get("kind") == "INTEGER" and len(literal["text"]) < 10:
-                found = "INTEGER"
+                type_name = "INTEGER"
             elif node["class"] == "COLUMN_REF":
-                found = self._type_of_column(node)
+                type_name = self._type_of_column(node)
             elif node["class"] in _IN_SCOPE:
-                found = self._bound(self._in_scope(self.scopes.of(node), node))
+                type_name = self._bind_type(self._wrap_in_scope(self.scopes.of(node), node))
             elif node["class"] == "CAST":
-                found = self._bound(select(node | {"child": constant(None)}))
+                type_name = self._bind_type(select(node | {"child": constant(None)}))
             else:
-                found = self._bound(select(self._without_columns(node)))
-            node["bound_type"] = found
+                type_name = self._bind_type(select(self._stub_columns(node)))
+            node["bound_type"] = type_name
         return str(node["bound_type"])
 
     def implicit_casts(self, node: Node, strings: Sequence[Node]) -> list[str]:
         """Returns the type to which DuckDB would cast each of these untyped operands, or "" if it casts to none."""
-        marks = {id(one): f"?{number}" for number, one in enumerate(strings)}
+        marks = {id(part): f"?{number}" for number, part in enumerate(strings)}
 
-        def marked(one: Node) -> Node | None:
-            if id(one) in marks:
-                return constant(marks[id(one)])
-            if "identifier" in one:
-                return constant("") if isinstance(self.values[one["identifier"]], str) else self._null(one)
-            return one if one is not node and one.get("class") in _IN_SCOPE else None
+        def marked(part: Node) -> Node | None:
+            if id(part) in marks:
+                return constant(marks[id(part)])
+            if "identifier" in part:
+                return constant("") if isinstance(self.values[part["identifier"]], str) else self._to_typed_null(part)
+            return part if part is not node and part.get("class") in _IN_SCOPE else None
 
         expression = mapped(node, marked) | {"bound_type": ""}
         if node["class"] == "SUBQUERY":
             row = {field: node[field] for field in ("class", "type", "subquery", "scope")}
             row |= {"subquery_type": "SCALAR", "comparison_type": "INVALID"}
             expression = {"class": "COMPARISON", "type": "COMPARE_EQUAL", "left": expression["child"], "right": row}
-        text = printed(self.connection, select(self._without_columns(expression)))
+        text = printed(self.connection, select(self._stub_columns(expression)))
         if not self._is_allowed(text):
             return [""] * len(marks)
         ((plan,),) = self.connection.execute("SELECT json_serialize_plan(?::VARCHAR)", [text]).fetchall()
@@ -130,46 +130,46 @@ class TypedTree:
         scope, path = self.scopes.of(node), tuple(map(fold, node["column_names"]))
         if "scope" not in node:  # the variable of a template
             return ""
-        if owner := next((one for one in scope.chain() if path[0] in one.variables), None):
+        if owner := next((level for level in scope.chain() if path[0] in level.variables), None):
             elements = owner.elements if path == owner.variables[:1] else None
             return self.type_of(elements).rpartition("[")[0] if elements else ""
         table = scope.source or {}
         name = fold(table.get("table_name", ""))
-        is_plain = "column_name_alias" not in table and not any(one.with_queries for one in scope.chain())
+        is_plain = "column_name_alias" not in table and not any(level.with_queries for level in scope.chain())
         is_own = path[:-1] in {(), (fold(table.get("alias", name)),)}
-        if is_plain and is_own and (found := self._columns_of(name).get(path[-1])):
-            return found
-        if table and not path[2:] and (found := self._columns_beside(node, "".join(path[:-1])).get(path[-1])):
-            return found
+        if is_plain and is_own and (type_name := self._columns_of(name).get(path[-1])):
+            return type_name
+        if table and not path[2:] and (type_name := self._bind_scope(node, "".join(path[:-1])).get(path[-1])):
+            return type_name
         if (key := (node["scope"], path)) not in self._known:
-            self._known[key] = self._bound(self._in_scope(scope, node | {"alias": ""}))
+            self._known[key] = self._bind_type(self._wrap_in_scope(scope, node | {"alias": ""}))
         aliased = (self.type_of(item) for item in scope.items if (fold(item.get("alias", "")),) == path)
         return self._known[key] or next(aliased, "")
 
-    def _columns_beside(self, node: Node, table: str) -> dict[str, str]:
+    def _bind_scope(self, node: Node, table: str) -> dict[str, str]:
         """Binds all columns of a scope at once, so that the time for a wide query grows linearly."""
         if (key := (node["scope"], table)) not in self._visible:
             scope = self.scopes.of(node)
-            found = {fold(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}
-            unsure = {name for name in found if (base := _NUMBERED.fullmatch(name)) and base[1] in found}
-            self._visible[key] = {name: kind for name, kind in found.items() if name not in unsure and kind != '"NULL"'}
+            types = {fold(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}
+            unsure = {name for name in types if (base := _NUMBERED.fullmatch(name)) and base[1] in types}
+            self._visible[key] = {name: kind for name, kind in types.items() if name not in unsure and kind != '"NULL"'}
         return self._visible[key]
 
-    def _in_scope(self, scope: Scope, expression: Node) -> Node:
+    def _wrap_in_scope(self, scope: Scope, expression: Node) -> Node:
         """Returns a query of the expression that has only the WITH queries that it needs."""
         needed, chain = _table_names(expression), []
-        for one in scope.chain():
-            needed |= _table_names(one.source or {})
+        for level in scope.chain():
+            needed |= _table_names(level.source or {})
             entries: list[Node] = []
-            for entry in reversed(one.with_queries):
+            for entry in reversed(level.with_queries):
                 if fold(entry["key"]) in needed:
                     entries.insert(0, self._stand_ins.get(id(entry), entry))
                     needed |= _table_names(entries[0])
-            chain.append((one.source, tuple(entries)))
+            chain.append((level.source, tuple(entries)))
         reduced = Scope()
         for source, with_queries in reversed(chain):
             reduced = Scope(outer=reduced, source=source, with_queries=with_queries)
-        return self._without_sources(reduced.query_of(expression))
+        return self._stub_sources(reduced.query_of(expression))
 
     def _columns_of(self, name: str) -> dict[str, str]:
         if name in self._files and name not in self._columns:
@@ -177,20 +177,20 @@ class TypedTree:
             self._columns[name] = dict(zip(view.columns, map(str, view.types), strict=True))
         return self._columns.get(name, {})
 
-    def _null(self, node: Node) -> Node:
+    def _to_typed_null(self, node: Node) -> Node:
         kind = self.type_of(node)
         return (cast(constant(None), kind) if kind else node) | {"alias": node.get("alias", "")}
 
-    def _without_columns(self, expression: Node) -> Node:
+    def _stub_columns(self, expression: Node) -> Node:
         def change(node: Node) -> Node | None:
             if node.get("syntax_type") == "LAMBDA_KEYWORD":
                 return node | {"expr": mapped(node["expr"], change)}
             is_known = node.get("bound_type") and node["class"] not in {"CONSTANT", "PARAMETER", "CAST"}
-            return self._null(node) if is_known or node.get("class") in _IN_SCOPE else None
+            return self._to_typed_null(node) if is_known or node.get("class") in _IN_SCOPE else None
 
         return mapped(expression, change)
 
-    def _without_sources(self, query: Node) -> Node:
+    def _stub_sources(self, query: Node) -> Node:
         """Hides each table and view behind a WITH query of typed NULLs."""
         query = copied(query)
         for node in nodes(query):
@@ -198,10 +198,12 @@ class TypedTree:
                 node.update(schema_name="", qualified_name={"path": [node["table_name"]]})
             elif len(node.get("column_names", ())) > 2 and node["column_names"][0] == SCHEMA:
                 del node["column_names"][0]
-        entries = [_stand_in(name, found) for name in sorted(_table_names(query)) if (found := self._columns_of(name))]
+        entries = [
+            _build_stub(name, types) for name in sorted(_table_names(query)) if (types := self._columns_of(name))
+        ]
         return select(STAR, from_table={"type": "SUBQUERY", "subquery": {"node": query}}, cte_map={"map": entries})
 
-    def _bound(self, query: Node) -> str:
+    def _bind_type(self, query: Node) -> str:
         kind = self._probe(query)
         return "" if kind is None or kind.id == "null" else str(kind)
 
@@ -209,7 +211,9 @@ class TypedTree:
         probe = printed(self.connection, query)
         if probe not in self._probes:
             self._probes[probe] = None
-            values = {one["identifier"]: self.values[one["identifier"]] for one in nodes(query) if "identifier" in one}
+            values = {
+                part["identifier"]: self.values[part["identifier"]] for part in nodes(query) if "identifier" in part
+            }
             if self._is_allowed(probe):
                 with suppress(*_NOT_BOUND):
                     # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked
@@ -217,7 +221,7 @@ class TypedTree:
         return self._probes[probe]
 
     def _is_allowed(self, text: str) -> bool:
-        """Outside its query, the name of a WITH query could mean one of DuckDB's own tables."""
+        """Returns whether the guard accepts a probe. Out of context, a WITH name could refer to a DuckDB table."""
         try:
             self.confirmed(text)
         except DwError as error:
@@ -231,19 +235,21 @@ def _table_names(tree: Node) -> set[str]:
     return {fold(node["table_name"]) for node in nodes(tree) if "table_name" in node}
 
 
-def _stand_in(name: str, columns: dict[str, str]) -> Node:
-    row = select(*(cast(constant(None), kind) | {"alias": one} for one, kind in columns.items()))
+def _build_stub(name: str, columns: dict[str, str]) -> Node:
+    row = select(*(cast(constant(None), kind) | {"alias": alias} for alias, kind in columns.items()))
     return {"key": name, "value": {"materialized": "CTE_MATERIALIZE_DEFAULT", "query_node": row}}
 
 
 def _casts_of_constants(plan: Node) -> Iterator[tuple[str, str]]:
     for node in nodes(plan):
         if node.get("type") == "OPERATOR_CAST" and "value" in (child := node["children"][0]):
-            yield str(child["value"].get("value")), _name(node["return_type"])
+            yield str(child["value"].get("value")), _format_type(node["return_type"])
 
 
-def _name(kind: Node) -> str:
+def _format_type(kind: Node) -> str:
     details = kind.get("type_info") or {}
     if kind["id"] == "DECIMAL":
         return f"DECIMAL({details['width']},{details.get('scale', 0)})"
-    return f"{_name(details['child_type'])}[]" if kind["id"] == "LIST" else str(details.get("alias") or kind["id"])
+    return (
+        f"{_format_type(details['child_type'])}[]" if kind["id"] == "LIST" else str(details.get("alias") or kind["id"])
+    )

@@ -24,7 +24,7 @@ class Scope:
     variables: tuple[str, ...] = ()
     """The parameters of a lambda."""
     elements: Node | None = None
-    """The list whose elements the first of them takes."""
+    """The list over which the lambda's first parameter iterates."""
 
     def chain(self) -> Iterator[Scope]:
         scope: Scope | None = self
@@ -35,7 +35,7 @@ class Scope:
     def with_query(self, source: Node) -> Node:
         """Returns the entry of the WITH query that a source names, or an empty node."""
         name = "" if source.get("schema_name") else fold(source.get("table_name", ""))
-        visible = (entry for one in self.chain() for entry in reversed(one.with_queries))
+        visible = (entry for scope in self.chain() for entry in reversed(scope.with_queries))
         return next((entry for entry in visible if fold(entry["key"]) == name), {})
 
     def query_of(self, expression: Node) -> Node:
@@ -59,14 +59,14 @@ class Place:
 
 
 class Scopes:
-    """Making it writes the number of its scope into each column reference, subquery and SELECT of the tree."""
+    """Resolves a tree's scopes. The constructor tags each column reference, subquery and SELECT with its scope."""
 
     def __init__(self, tree: Node) -> None:
         self._scopes: list[Scope] = []
         self.order: list[tuple[Node, Place]] = []
         """All nodes. Each comes after its operands, and after the sources and group keys that it reads."""
         self._united: dict[int, list[Node]] = {}
-        """For an item of the first query of a set operation or the first row of VALUES, those at its position below."""
+        """Maps each item in a set operation's first query, or the first VALUES row, to the rest of its column."""
         self._walk(tree, self._add(Scope()), Place())
 
     def of(self, node: Node) -> Scope:
@@ -74,48 +74,48 @@ class Scopes:
 
     def definition(self, node: Node) -> Node:
         """Follows a column or a scalar subquery to the expression that computes it, if the query has one."""
-        return [node, *self._definitions(node)][-1]
+        return [node, *self._trace_definitions(node)][-1]
 
     def united(self, node: Node) -> list[Node]:
         """Returns the further expressions that set operations or VALUES put into this column."""
-        return [other for one in self._definitions(node) for other in self._united.get(id(one), ())]
+        return [peer for origin in self._trace_definitions(node) for peer in self._united.get(id(origin), ())]
 
     def correlate(self, use: Node, has_column: Callable[[Scope], object]) -> None:
         """Lets `definition` follow a column into an outer query, if no nearer scope has it."""
         *table, name = map(fold, use["column_names"][-2:])
-        chain = list(takewhile(lambda one: name not in one.variables, self.of(use).chain()))
-        if any(self._column(one, "".join(table), name) for one in chain[1:]):
+        chain = list(takewhile(lambda scope: name not in scope.variables, self.of(use).chain()))
+        if any(self._find_column(scope, "".join(table), name) for scope in chain[1:]):
             source = next(filter(has_column, chain), chain[0])
-            use["source_scope"] = next(at for at, one in enumerate(self._scopes) if one is source)
+            use["source_scope"] = next(index for index, scope in enumerate(self._scopes) if scope is source)
 
-    def _definitions(self, node: Node) -> Iterator[Node]:
-        found = None
+    def _trace_definitions(self, node: Node) -> Iterator[Node]:
+        origin = None
         if node.get("subquery_type") == "SCALAR":
-            found = first_select(node["subquery"]["node"])["select_list"][0]
+            origin = first_select(node["subquery"]["node"])["select_list"][0]
         elif node["class"] == "COLUMN_REF":
             *table, name = map(fold, node["column_names"][-2:])
             source = self._scopes[node["source_scope"]] if "source_scope" in node else self.of(node)
-            found = self._column(source, "".join(table), name)
-        if found:
-            yield found
-            yield from self._definitions(found)
+            origin = self._find_column(source, "".join(table), name)
+        if origin:
+            yield origin
+            yield from self._trace_definitions(origin)
 
-    def _column(self, scope: Scope, table: str, name: str) -> Node | None:
+    def _find_column(self, scope: Scope, table: str, name: str) -> Node | None:
         for source in tables_of(scope.source):
             if table and table != fold(alias_of(source)):
                 continue
             named: Node = scope.with_query(source).get("value", {})
-            renamed = [fold(one) for one in source.get("column_name_alias") or named.get("aliases", ())]
+            renamed = [fold(alias) for alias in source.get("column_name_alias") or named.get("aliases", ())]
             if "function" in source and name in (renamed[:1] or [fold(source.get("alias", ""))]):
                 return dict(source["function"])
             if query := named.get("query_node") or source.get("subquery", {}).get("node"):
                 inner = self.of(first_select(query))
                 rows: list[list[Node]] = first_select(query)["from_table"].get("values", []) if renamed else []
-                for at, item in enumerate(rows[0] if rows else inner.items):
-                    if name == (renamed[at] if at < len(renamed) else fold(name_of(item))):
+                for index, item in enumerate(rows[0] if rows else inner.items):
+                    if name == (renamed[index] if index < len(renamed) else fold(name_of(item))):
                         return item
-                    if item["class"] == "STAR" and (found := self._column(inner, "", name)):
-                        return found
+                    if item["class"] == "STAR" and (origin := self._find_column(inner, "", name)):
+                        return origin
         return None
 
     def _add(self, scope: Scope) -> int:
@@ -144,7 +144,7 @@ class Scopes:
                     below = Place(clause=field)
                 self._walk(child, self._add(inner) if inner else number, below)
         if kind == "SET_OPERATION_NODE" and "NAME" not in node["setop_type"]:
-            self._unite(first_select(one)["select_list"] for one in node["children"])
+            self._unite(first_select(query)["select_list"] for query in node["children"])
         elif kind == "EXPRESSION_LIST":
             self._unite(node["values"])
         self.order.append((node, place))
@@ -175,21 +175,21 @@ def is_plain_star(item: Node) -> bool:
 
 
 def has_star(node: Node) -> bool:
-    if function_name(node) == "count" and all(one.get("relation_name") for one in arguments(node)):
-        return any(one.get("columns") for one in arguments(node))
+    if function_name(node) == "count" and all(argument.get("relation_name") for argument in arguments(node)):
+        return any(argument.get("columns") for argument in arguments(node))
     return node["class"] in {"STAR", "POSITIONAL_REFERENCE"} or any(map(has_star, operands(node)))
 
 
 def outline(node: Node) -> tuple[object, ...]:
-    """Is equal for an expression and its repetition in GROUP BY."""
-    parts = (one for one in nodes(node) if "class" in one)
-    names = (one.get("function_name") or one.get("column_names", [one["type"]])[-1] for one in parts)
-    values = (one.get("text") or one.get("identifier") for one in nodes(node))
+    """Returns a fingerprint that is the same for an expression and its repetition in GROUP BY."""
+    parts = (part for part in nodes(node) if "class" in part)
+    names = (part.get("function_name") or part.get("column_names", [part["type"]])[-1] for part in parts)
+    values = (part.get("text") or part.get("identifier") for part in nodes(node))
     return tuple(map(fold, names)) + tuple(values)
 
 
 def sort_keys(node: Node) -> list[Node]:
-    return [one["expression"] for owner in (node, *node.get("modifiers", ())) for one in owner.get("orders", ())]
+    return [order["expression"] for owner in (node, *node.get("modifiers", ())) for order in owner.get("orders", ())]
 
 
 def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope | None:
@@ -206,8 +206,8 @@ def _scope_of_field(node: Node, field: str, outer: Scope, place: Place) -> Scope
             entry = {"key": node["cte_name"], "value": value | {"query_node": node["left"]}}
             return Scope(outer=outer, with_queries=(entry,))
         case "LAMBDA", _ if node.get("syntax_type") != "SINGLE_ARROW":
-            variables = tuple(fold(name_of(one)) for one in nodes(node["lhs"]) if "column_names" in one)
-            given = (one for parent in place.parents[-1:] for one in arguments(parent) if one is not node)
+            variables = tuple(fold(name_of(part)) for part in nodes(node["lhs"]) if "column_names" in part)
+            given = (part for parent in place.parents[-1:] for part in arguments(parent) if part is not node)
             return Scope(outer=outer, variables=variables, elements=next(given, None))
         case _:
             return None
@@ -225,6 +225,6 @@ def group_keys(query: Node) -> list[Node]:
 
 def with_items(query: Node, keys: list[Node]) -> list[Node]:
     """Returns the keys of GROUP BY or ORDER BY, and the columns that they give by name or number."""
-    named = {literal_of(one, "INTEGER") or fold(".".join(one.get("column_names", ()))) for one in keys} - {""}
+    named = {literal_of(key, "INTEGER") or fold(".".join(key.get("column_names", ()))) for key in keys} - {""}
     items = enumerate(query.get("select_list", ()), 1)
-    return [*keys, *(item for at, item in items if named & {str(at), fold(name_of(item))})]
+    return [*keys, *(item for index, item in items if named & {str(index), fold(name_of(item))})]

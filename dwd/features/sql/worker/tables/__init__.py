@@ -1,1 +1,1 @@
-"""Binds the system tables that a query names, and works out how little of each it needs."""
+"""Binds the system tables that a query references, and pushes its columns and filters down to their scans."""

@@ -15,7 +15,7 @@ from dwd.features.sql.core.pages import BETWEEN, ITEM, NULL, split_page
 from dwd.features.sql.core.tables import INTEGER, LIST, MAP, NUMBER, TEXT, TIME, TRUTH
 
 PAGES_BEFORE_AHEAD = 4
-"""A scan that a LIMIT ends early reads nothing in vain."""
+"""Read-ahead starts after this many pages, so a scan that a LIMIT ends early wastes no reads."""
 _TYPES: Mapping[str, pa.DataType] = {
     TEXT: pa.string(),
     INTEGER: pa.int64(),
@@ -28,7 +28,7 @@ _TYPES: Mapping[str, pa.DataType] = {
 
 
 class Stream:
-    """What DuckDB reads. Each reading gets a scan of its own, for a stream that was read before would seem empty."""
+    """An Arrow stream for DuckDB. Each read starts a new scan, because a consumed stream would appear empty."""
 
     def __init__(self, columns: Iterable[Column], pages: Callable[[], Iterable[bytes]]) -> None:
         self._columns, self._pages = tuple(columns), pages
@@ -38,18 +38,20 @@ class Stream:
         return self._schema.__arrow_c_schema__()
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        reader: Any = pa.RecordBatchReader.from_batches(self._schema, map(self._batch, _read_ahead(self._pages())))
+        reader: Any = pa.RecordBatchReader.from_batches(
+            self._schema, map(self._decode_page, _read_ahead(self._pages()))
+        )
         return reader.__arrow_c_stream__(requested_schema)
 
-    def _batch(self, page: bytes) -> pa.RecordBatch:
+    def _decode_page(self, page: bytes) -> pa.RecordBatch:
         rows, written = split_page(page)
-        arrays = [_array(one, column.type) for one, column in zip(written, self._columns, strict=True)]
-        whole = [one if len(one) == rows else pa.repeat(one[0], rows) for one in arrays]
+        arrays = [_decode_column(cells, column.type) for cells, column in zip(written, self._columns, strict=True)]
+        whole = [cells if len(cells) == rows else pa.repeat(cells[0], rows) for cells in arrays]
         return pa.RecordBatch.from_arrays(whole, schema=self._schema)
 
 
 def _read_ahead(pages: Iterable[bytes]) -> Iterator[bytes]:
-    """Has the daemon make the next page while this one is worked on."""
+    """Yields pages, prefetching the next one from the daemon."""
     rest = iter(pages)
     yield from islice(rest, PAGES_BEFORE_AHEAD)
     thread = ThreadPoolExecutor(1)  # nothing waits for it to end: the process ends with the query
@@ -59,7 +61,7 @@ def _read_ahead(pages: Iterable[bytes]) -> Iterator[bytes]:
         yield page
 
 
-def _array(written: bytes, kind: str) -> Any:
+def _decode_column(written: bytes, kind: str) -> Any:
     cells = _split(pa.array([written], pa.binary()), BETWEEN).flatten()
     if NULL in written:
         cells = pc.if_else(pc.equal(cells, pa.scalar(NULL)), pa.scalar(None, pa.binary()), cells)

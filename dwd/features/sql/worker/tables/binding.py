@@ -1,4 +1,4 @@
-"""Gives DuckDB the system tables that a query names, and says in words what each scan reads."""
+"""Registers a query's system tables with DuckDB, and describes their scans for EXPLAIN."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from dwd.meta.core.shard.ranges import LAST
 def bind_tables(
     connection: duckdb.DuckDBPyConnection, checked: Checked, pages: Callable[[bytes], Iterable[bytes]]
 ) -> tuple[str, ...]:
-    """Returns lines for the plan. `pages` answers a scan."""
+    """Registers the tables and returns their plan lines. `pages` runs an encoded scan."""
     lines: list[str] = []
-    for table, scan in zip(checked.tables, _scans(connection, checked), strict=True):
+    for table, scan in zip(checked.tables, _plan_scans(connection, checked), strict=True):
         columns = (column for column in table.columns if column.name in scan.columns)
         connection.register(table.name, Stream(columns, partial(pages, encode_scan(scan))))
-        lines += (f"Scan of {table.name}", f"  columns: {', '.join(scan.columns)}", *_filter_lines(scan))
+        lines += (f"Scan of {table.name}", f"  columns: {', '.join(scan.columns)}", *_describe_filter(scan))
     return tuple(lines)
 
 
-def _scans(connection: duckdb.DuckDBPyConnection, checked: Checked) -> list[Scan]:
+def _plan_scans(connection: duckdb.DuckDBPyConnection, checked: Checked) -> list[Scan]:
     if not checked.tables:
         return []
     constants = Constants(connection, checked)
@@ -40,17 +40,19 @@ def _scans(connection: duckdb.DuckDBPyConnection, checked: Checked) -> list[Scan
         return [scan_of(table, checked.tree, constants) for table in checked.tables]
 
 
-def _filter_lines(scan: Scan) -> list[str]:
+def _describe_filter(scan: Scan) -> list[str]:
     if scan.filter in (EVERY_ROW, ()):
         return [f"  rows:    {'all' if scan.filter else 'none'}"]
     cases = (
-        "; ".join(f"{column} {first_few(_words(column, one) for one in ranges)}" for column, ranges in case.items())
+        "; ".join(
+            f"{column} {first_few(_describe_range(column, span) for span in ranges)}" for column, ranges in case.items()
+        )
         for case in scan.filter
     )
     return [f"  {'or:     ' if number else 'rows:   '} {case}" for number, case in enumerate(cases)]
 
 
-def _words(column: str, values: Range) -> str:
+def _describe_range(column: str, values: Range) -> str:
     def shown(value: bytes) -> str:
         if column == "time":
             return format_instant(time_of(value))

@@ -34,7 +34,7 @@ _BEGINS = frozenset({"starts_with", "prefix", "^@"})
 _LIKE = frozenset({"~~", "like_escape"})
 
 Resolve = Callable[[Node], Column | None]
-"""Returns the column that an expression is, if a scan can be narrowed by it."""
+"""Resolves an expression to a column that supports filter pushdown, or None."""
 Test = tuple[Column, Ranges, bool]
 """A column, the values for which a test may be true, and whether it is true for all of those."""
 
@@ -51,35 +51,35 @@ class Conditions:
             return either(parts) if (node["type"] == "CONJUNCTION_OR") != negated else reduce(both, parts)
         if node["class"] == "BETWEEN":
             ends = ((_AT_LEAST, node["lower"]), (_AT_MOST, node["upper"]))
-            tests = [self._compared(node["input"], how, end) for how, end in ends]
+            tests = [self._parse_comparison(node["input"], how, end) for how, end in ends]
             if None in tests and self._text_column(node["input"]):  # the collation of one end holds for both
                 return EVERY_ROW
-            parts = [_filter(test, negated=negated) for test in tests]
+            parts = [_to_filter(test, negated=negated) for test in tests]
             return either(parts) if negated else both(*parts)
-        return _filter(self.test(node), negated=negated)
+        return _to_filter(self.test(node), negated=negated)
 
     def test(self, node: Node) -> Test | None:
-        """Understands the test of one column against constants."""
+        """Parses a comparison of one column with constants. Returns None for any other expression."""
         name, given = function_name(node), arguments(node)
         if node.get("class") == "COMPARISON" and (how := node["type"]) in _MIRRORED:
             left, right = node["left"], node["right"]
-            return self._compared(left, how, right) or self._compared(right, _MIRRORED[how], left)
+            return self._parse_comparison(left, how, right) or self._parse_comparison(right, _MIRRORED[how], left)
         if node.get("type") == "COMPARE_IN":
-            return self._among(node["children"][0], lambda: self._constants.each_text(node["children"][1:]))
-        if (unnested := _any_of(node)) is not None:
-            return self._among(node["child"], lambda: self._constants.texts(unnested))
+            return self._parse_membership(node["children"][0], lambda: self._constants.each_text(node["children"][1:]))
+        if (unnested := _find_any_list(node)) is not None:
+            return self._parse_membership(node["child"], lambda: self._constants.texts(unnested))
         if name == "contains" and given[1:]:
-            return self._among(given[1], lambda: self._constants.texts(given[0]))
-        return self._matched(name, given) if name in _BEGINS | _LIKE and given[1:] else None
+            return self._parse_membership(given[1], lambda: self._constants.texts(given[0]))
+        return self._parse_match(name, given) if name in _BEGINS | _LIKE and given[1:] else None
 
-    def _matched(self, name: str, given: list[Node]) -> Test | None:
+    def _parse_match(self, name: str, given: list[Node]) -> Test | None:
         if (column := self._text_column(given[0])) is None or (texts := self._constants.each_text(given[1:])) is None:
             return None
         if name in _BEGINS:
             return column, (beginning(texts[0].encode()),), True
-        return column, *_like(texts[0], "".join(texts[1:]))
+        return column, *_parse_like(texts[0], "".join(texts[1:]))
 
-    def _compared(self, left: Node, how: str, right: Node) -> Test | None:
+    def _parse_comparison(self, left: Node, how: str, right: Node) -> Test | None:
         column = self._resolve(left)
         if column is None:
             return None
@@ -102,10 +102,10 @@ class Conditions:
         }
         return column, united(ranges[how]), True
 
-    def _among(self, left: Node, texts: Callable[[], list[str] | None]) -> Test | None:
-        if (column := self._text_column(left)) is None or (found := texts()) is None:
+    def _parse_membership(self, left: Node, texts: Callable[[], list[str] | None]) -> Test | None:
+        if (column := self._text_column(left)) is None or (values := texts()) is None:
             return None
-        return column, united(point(text.encode()) for text in found), True
+        return column, united(point(text.encode()) for text in values), True
 
     def _text_column(self, node: Node) -> Column | None:
         column = self._resolve(node)
@@ -114,19 +114,19 @@ class Conditions:
 
 def both(left: Filter, right: Filter) -> Filter:
     cases = (
-        {column: common(one.get(column, ALL), other.get(column, ALL)) for column in (*one, *other)}
-        for one in left
-        for other in right
+        {column: common(first.get(column, ALL), second.get(column, ALL)) for column in (*first, *second)}
+        for first in left
+        for second in right
     )
-    return _bounded(tuple(case for case in cases if all(case.values())))
+    return _widen_to_fit(tuple(case for case in cases if all(case.values())))
 
 
 def either(filters: Iterable[Filter]) -> Filter:
-    cases = tuple(case for one in filters for case in one)
-    return _bounded(cases) if all(cases) else EVERY_ROW
+    cases = tuple(case for branch in filters for case in branch)
+    return _widen_to_fit(cases) if all(cases) else EVERY_ROW
 
 
-def _bounded(cases: Filter) -> Filter:
+def _widen_to_fit(cases: Filter) -> Filter:
     """Widens a filter until a scan can carry it: to one case, and then to one range for each column."""
     if len(cases) <= CASES_MAX and count_ranges(cases) <= RANGES_MAX:
         return cases
@@ -136,30 +136,30 @@ def _bounded(cases: Filter) -> Filter:
     return (merged,)
 
 
-def _filter(test: Test | None, *, negated: bool) -> Filter:
+def _to_filter(test: Test | None, *, negated: bool) -> Filter:
     if test is None:
         return EVERY_ROW
     column, ranges, exact = test
-    if (negated and not exact) or any(len(value) > VALUE_BYTES_MAX for one in ranges for value in one):
+    if (negated and not exact) or any(len(value) > VALUE_BYTES_MAX for span in ranges for value in span):
         return EVERY_ROW
     if negated and not ranges:  # NULL is among no values, so NOT is true for it
         return EVERY_ROW
     ranges = complement(ranges) if negated else ranges
-    return _bounded(({column.name: ranges},)) if ranges else ()
+    return _widen_to_fit(({column.name: ranges},)) if ranges else ()
 
 
-def _like(pattern: str, escape: str) -> tuple[Ranges, bool]:
-    fixed, at = "", 0
-    while at < len(pattern):
-        if pattern[at] == escape:
-            at += 1
-        elif pattern[at] in "%_":
-            return (beginning(fixed.encode()),), escape != "%" and not pattern[at:].strip("%")
-        fixed, at = fixed + pattern[at : at + 1], at + 1
+def _parse_like(pattern: str, escape: str) -> tuple[Ranges, bool]:
+    fixed, index = "", 0
+    while index < len(pattern):
+        if pattern[index] == escape:
+            index += 1
+        elif pattern[index] in "%_":
+            return (beginning(fixed.encode()),), escape != "%" and not pattern[index:].strip("%")
+        fixed, index = fixed + pattern[index : index + 1], index + 1
     return (point(fixed.encode()),), True
 
 
-def _any_of(node: Node) -> Node | None:
+def _find_any_list(node: Node) -> Node | None:
     """Returns the list of `column = ANY(list)`, which the parser writes as a subquery."""
     if node.get("subquery_type") != "ANY" or node.get("comparison_type") != _EQUAL:
         return None

@@ -1,4 +1,4 @@
-"""Finds the values of expressions that name no column. DuckDB works them out, so they are what the query will see."""
+"""Evaluates constant expressions with DuckDB, so that their values match what the query will see."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ _FUNCTIONS = frozenset(
     | {"to_seconds", "to_milliseconds", "to_microseconds", "microsecond", "round", "replace", "regexp_replace"}
     | {"isfinite"}
 )
-"""Each gives the same for the same arguments, throughout a transaction."""
+"""Functions whose results are stable within a transaction."""
 _CLOCK_WORDS = frozenset({"current_timestamp", "current_date"})
-"""The parser takes these for columns, and they are where a source has a column of that name."""
+"""Keywords that parse as column references. A real column of the same name takes precedence."""
 _TIMES = frozenset({TEXT, TIME, "TIMESTAMP", "DATE"})
 
 
 class Constants:
-    """Each method returns None for an expression that is no constant of its type, and for NULL.
+    """Evaluates constants. Each method returns None for NULL, or if the expression is not a constant of its type.
 
     Raises duckdb.Error where an expression fails.
     """
@@ -39,47 +39,47 @@ class Constants:
         self._clock_words = frozenset() if checked.reads or checked.views else _CLOCK_WORDS - aliases
 
     def text(self, node: Node) -> str | None:
-        found: object = None
+        value: object = None
         if node["class"] == "PARAMETER":
-            found = self._values.get(node["identifier"])
+            value = self._values.get(node["identifier"])
         elif node["class"] == "CONSTANT":
             literal = node.get("literal", {})
-            found = literal.get("text", "") if literal.get("kind") == "STRING" else None
-        elif (relation := self._evaluated(node)) is not None and str(relation.types[0]) == TEXT:
-            found = relation.fetchall()[0][0]
-        return found if isinstance(found, str) else None
+            value = literal.get("text", "") if literal.get("kind") == "STRING" else None
+        elif (relation := self._evaluate(node)) is not None and str(relation.types[0]) == TEXT:
+            value = relation.fetchall()[0][0]
+        return value if isinstance(value, str) else None
 
     def texts(self, node: Node) -> list[str] | None:
         """Returns the items of a list."""
         if function_name(node) == "list_value":
             return self.each_text(arguments(node))
-        found = self._values.get(node["identifier"]) if node["class"] == "PARAMETER" else None
-        items = [one for one in found if isinstance(one, str)] if isinstance(found, tuple) else []
-        return items if isinstance(found, tuple) and len(items) == len(found) else None
+        value = self._values.get(node["identifier"]) if node["class"] == "PARAMETER" else None
+        items = [item for item in value if isinstance(item, str)] if isinstance(value, tuple) else []
+        return items if isinstance(value, tuple) and len(items) == len(value) else None
 
     def each_text(self, expressions: Iterable[Node]) -> list[str] | None:
-        found = [self.text(one) for one in expressions]
-        return None if None in found else [one for one in found if one is not None]
+        values = [self.text(item) for item in expressions]
+        return None if None in values else [item for item in values if item is not None]
 
     def microseconds(self, node: Node) -> int | None:
         """Returns a time as Unix microseconds."""
-        relation = self._evaluated(node)
+        relation = self._evaluate(node)
         if relation is None or str(relation.types[0]) not in _TIMES:
             return None
-        found: int | None = relation.project("epoch_us(CAST(#1 AS TIMESTAMPTZ))").fetchall()[0][0]
-        return found
+        unix_us: int | None = relation.project("epoch_us(CAST(#1 AS TIMESTAMPTZ))").fetchall()[0][0]
+        return unix_us
 
     def give_up(self) -> None:
-        """Ends the transaction that a failure has spoilt. From now on only plain texts are constants."""
+        """Rolls back the failed transaction. Afterward, only string literals and parameters count as constants."""
         self._connection.rollback()
         self._known, self._evaluations_max = {}, 0
 
-    def _evaluated(self, node: Node) -> duckdb.DuckDBPyRelation | None:
+    def _evaluate(self, node: Node) -> duckdb.DuckDBPyRelation | None:
         new = id(node) not in self._known and len(self._known) < self._evaluations_max
         if new and all(map(self._is_fixed, nodes(node))):
             if not self._known:
                 self._connection.begin()  # the query runs in it too, and so has the same now()
-            names = (one["identifier"] for one in nodes(node) if "identifier" in one)
+            names = (child["identifier"] for child in nodes(node) if "identifier" in child)
             values = {name: self._values.get(name) for name in names}
             part = printed(self._connection, select(node))
             # nosemgrep: sql-from-values - a part of the caller's own statement, which the guard has checked

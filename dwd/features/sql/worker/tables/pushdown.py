@@ -39,7 +39,7 @@ class _Use:
     table: Node
     select: Node
     conditions: tuple[Node, ...]
-    """The rows that fail any of these play no part."""
+    """Rows that fail any of these conditions cannot affect the result."""
     shares_names: bool = False
     """USING makes one column of two, so a name without its table may mean another's value."""
 
@@ -50,10 +50,10 @@ class _Use:
 
 
 def scan_of(table: Table, tree: Node, constants: Constants) -> Scan:
-    """Raises duckdb.Error as `Constants` does."""
-    named = _named_buckets(tree, constants) if table.name in {OBJECTS.name, OBJECT_VERSIONS.name} else ()
+    """Plans the scan of one table, with column and filter pushdown. Raises duckdb.Error as `Constants` does."""
+    named = _find_named_buckets(tree, constants) if table.name in {OBJECTS.name, OBJECT_VERSIONS.name} else ()
     selects = (node for node in nodes(tree) if node.get("type") == _SELECT)
-    uses = [use for select in selects for use in _uses(select) if use.table.get("resolved") == table.name]
+    uses = [use for select in selects for use in _find_uses(select) if use.table.get("resolved") == table.name]
     every = tuple(column.name for column in table.columns)
     if len(uses) != sum(node.get("resolved") == table.name for node in nodes(tree)):
         return Scan(table=table.name, columns=every, named=named)
@@ -62,14 +62,14 @@ def scan_of(table: Table, tree: Node, constants: Constants) -> Scan:
     return Scan(
         table=table.name,
         columns=every if whole else tuple(name for name in every if name in names) or every[:1],
-        filter=either(_filter(use, table, constants) for use in uses),
+        filter=either(_build_filter(use, table, constants) for use in uses),
         named=named,
         distinct=all(map(_is_distinct, uses)),
     )
 
 
-def _uses(select: Node) -> Iterator[_Use]:
-    """Leaves out a table that is renamed column by column, or that stands in a PIVOT or a natural join."""
+def _find_uses(select: Node) -> Iterator[_Use]:
+    """Yields the tables in a SELECT's FROM, except those with column aliases or in a PIVOT or natural join."""
     conditions = (select["where_clause"],) if "where_clause" in select else ()
     waiting = [(_Use(table=select["from_table"], select=select, conditions=conditions), "sample" not in select)]
     while waiting:
@@ -88,7 +88,7 @@ def _uses(select: Node) -> Iterator[_Use]:
             waiting.append((replace(use, table=node["right"], conditions=right), narrows))
 
 
-def _filter(use: _Use, table: Table, constants: Constants) -> Filter:
+def _build_filter(use: _Use, table: Table, constants: Constants) -> Filter:
     columns = {column.name: column for column in table.columns if column.name in table.pushed_down}
 
     def resolve(node: Node) -> Column | None:
@@ -113,11 +113,16 @@ def _is_distinct(use: _Use) -> bool:
 
 
 def _names(node: Node) -> list[str]:
-    """Returns all in a node that may name a column."""
-    return [*node.get("column_names", ()), *node.get("using_columns", ()), node.get("relation_name", ""), *_owner(node)]
+    """Returns every identifier in a node that may name a column."""
+    return [
+        *node.get("column_names", ()),
+        *node.get("using_columns", ()),
+        node.get("relation_name", ""),
+        *_get_qualifiers(node),
+    ]
 
 
-def _owner(node: Node) -> list[str]:
+def _get_qualifiers(node: Node) -> list[str]:
     """Returns what stands before the name of a function: `key.lower()` is `lower(key)`."""
     path: list[str] = node["qualified_name"]["path"] if node.get("class") == "FUNCTION" else []
     return path[:-1]
@@ -126,7 +131,7 @@ def _owner(node: Node) -> list[str]:
 def _needs_every_column(use: _Use, tree: Node) -> bool:
     """Returns whether a star, a position or the whole row stands for the table's columns."""
     for node in nodes(tree):
-        last = (*node.get("column_names", ())[-1:], *_owner(node)[-1:], node.get("relation_name", ""))
+        last = (*node.get("column_names", ())[-1:], *_get_qualifiers(node)[-1:], node.get("relation_name", ""))
         if use.alias in map(str.lower, last):
             return True
     waiting = [use.select]
@@ -140,19 +145,19 @@ def _needs_every_column(use: _Use, tree: Node) -> bool:
 
 
 def _orders_by_all(select: Node, node: Node) -> bool:
-    """The ORDER BY ALL of a SELECT is parsed as a star, and means the columns of the result."""
+    """Returns whether the node is ORDER BY ALL, which parses as a star but refers only to result columns."""
     orders = (order for modifier in select.get("modifiers", ()) for order in modifier.get("orders", ()))
     return node.get("expression") == _ALL and any(order is node for order in orders)
 
 
-def _named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
+def _find_named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
     """Returns the texts with which any column `bucket` is compared for equality, wherever that stands."""
     conditions = Conditions(
         constants, lambda node: _BUCKET if node.get("column_names", ("",))[-1].lower() == _BUCKET.name else None
     )
     tests = filter(None, map(conditions.test, nodes(tree)))
-    found = {one.first.decode(errors="replace") for _, ranges, _ in tests for one in ranges if one.is_point}
-    names = sorted(filter(may_be_bucket, found))
+    values = {span.first.decode(errors="replace") for _, ranges, _ in tests for span in ranges if span.is_point}
+    names = sorted(filter(may_be_bucket, values))
     if len(names) > NAMED_MAX:
         raise Failure.TOO_COMPLEX.error(f"the query lists more than {NAMED_MAX} buckets", hint="use LIKE or a join")
     return tuple(names)

@@ -24,7 +24,7 @@ _DIFFERS = re.compile(
     rf"\\|^\s*+(?:[{{\[]|[+-]?\d*+[.eE][-+\deE]++\s*$|{_MONTH_FIRST.pattern})"
     rf"|{_ROUNDS_UP.pattern}|{_HALF_DAY.pattern}|{_ZONE.pattern}"
 )
-"""Only for these strings can the two engines read different values, so only their types are looked up."""
+"""Matches the only strings that the two engines can parse differently. Others need no type lookup."""
 _BYTE_ESCAPE = re.compile(rb"\\(\\|[0-3][0-7]{2}|)")
 _STRING_ESCAPE = re.compile(r"''|\\(?:[0-7]{1,3}|x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
@@ -33,7 +33,7 @@ _EXACT_WITH_EXPONENT = re.compile(r"\d{1,22}|.{1,18}")
 
 
 def literal(context: Context, node: Node) -> Node | None:
-    """A number is a `numeric` also with an exponent or many digits, and E'...' has escapes for Unicode."""
+    """Translates numbers with an exponent or many digits, and Unicode escapes in E'...' strings."""
     if "e" in (number := (literal_of(node, "NUMERIC") or "").lower()) or len(number.strip("-")) > DIGITS_MAX + 1:
         if NUMBER.fullmatch(number) and _EXACT_WITH_EXPONENT.fullmatch(f"{Decimal(number):f}"):
             return read(context, number, "DECIMAL(38,0)", node)
@@ -45,7 +45,7 @@ def literal(context: Context, node: Node) -> Node | None:
         return as_kind("numeric", node)
     if context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():
         try:
-            text = _STRING_ESCAPE.sub(_unescaped, written[2:-1])
+            text = _STRING_ESCAPE.sub(_unescape, written[2:-1])
             return constant(text.encode("utf-16", "surrogatepass").decode("utf-16"))
         except (ValueError, OverflowError):
             raise _invalid("string", written) from None
@@ -54,19 +54,19 @@ def literal(context: Context, node: Node) -> Node | None:
 
 def coerce_operands(context: Context, node: Node) -> None:
     """Reads the untyped operands of a node as the types that it would give them."""
-    strings = [one for one in operands(node) if context.is_untyped(one) and _DIFFERS.search(str(context.value(one)))]
-    if strings and node["class"] == "COMPARISON" and all(context.kind(one) == "text" for one in operands(node)):
+    strings = [arg for arg in operands(node) if context.is_untyped(arg) and _DIFFERS.search(str(context.value(arg)))]
+    if strings and node["class"] == "COMPARISON" and all(context.kind(arg) == "text" for arg in operands(node)):
         return
-    for one, target in zip(strings, context.implicit_casts(node, strings) if strings else (), strict=True):
+    for arg, target in zip(strings, context.implicit_casts(node, strings) if strings else (), strict=True):
         if kind_of(target) in {"int", "decimal", "bytea", "array", "date", "timestamp", "timestamptz"}:
-            _give_type(context, one, target)
+            _give_type(context, arg, target)
 
 
 def coerce_values(context: Context, table: Node) -> None:
-    """Does the same for each column of VALUES."""
+    """Coerces the untyped strings in each column of VALUES to that column's type."""
     for column in zip(*table["values"], strict=False):
-        for one in filter(context.is_untyped, column) if any(map(context.is_jsonb, column)) else ():
-            _give_type(context, one, "JSONB")
+        for cell in filter(context.is_untyped, column) if any(map(context.is_jsonb, column)) else ():
+            _give_type(context, cell, "JSONB")
         if not all(map(context.is_untyped, column)):
             coerce_operands(context, call("list_value", *column))
 
@@ -89,31 +89,31 @@ def read(context: Context, text: str, target: str, origin: Node) -> Node:
         if kind == "array" and text.lstrip().startswith("{"):
             return array(context, elements_of(text, len(text)), target.rpartition("[")[0], origin)
         if kind == "bytea":
-            return call("unhex", context.string(_bytes(text).hex(), origin))
+            return call("unhex", context.string(_parse_bytea(text).hex(), origin))
         if kind == "jsonb":
             document = json.loads(text, parse_float=Decimal, parse_int=Decimal, parse_constant=int)
-            return as_kind(kind, cast(context.string(_jsonb(document), origin), "JSON"))
-        plain = _plain(text, kind)
+            return as_kind(kind, cast(context.string(_format_jsonb(document), origin), "JSON"))
+        plain = _normalize(text, kind)
     except (ValueError, ArithmeticError):
         raise _invalid(kind, text) from None
-    value = cast(context.string(plain, origin), _decimal_for([plain]) if kind == "decimal" else target)
+    value = cast(context.string(plain, origin), _fit_decimal([plain]) if kind == "decimal" else target)
     return fill("$1 + to_microseconds(1)", value) if kind.startswith("time") and _ROUNDS_UP.search(text) else value
 
 
 def array(context: Context, texts: list[str | None], element: str, origin: Node) -> Node:
     kind = kind_of(element)
     if kind in {"bytea", "jsonb"}:
-        items = (constant(None) if one is None else read(context, one, element, origin) for one in texts)
+        items = (constant(None) if text is None else read(context, text, element, origin) for text in texts)
         return cast(call("list_value", *items), "BLOB[]" if kind == "bytea" else "JSON[]")
-    plain = [one and _plain(one, kind) for one in texts]
+    plain = [text and _normalize(text, kind) for text in texts]
     node = context.parameter(tuple(plain)) if "identifier" in origin else call("list_value", *map(constant, plain))
     if kind == "text" and any(plain):
         return node  # without a cast, system tables can push it down
-    return cast(node, f"{_decimal_for(plain) if kind == 'decimal' else element}[]")
+    return cast(node, f"{_fit_decimal(plain) if kind == 'decimal' else element}[]")
 
 
-def _plain(text: str, kind: str) -> str:
-    """Returns a text from which DuckDB reads the value that PostgreSQL reads from this one."""
+def _normalize(text: str, kind: str) -> str:
+    """Rewrites a literal so that DuckDB parses the same value as PostgreSQL."""
     if kind == "int" and NUMBER.fullmatch(text) and not set(text).isdisjoint(".eE"):
         raise _invalid("integer", text)
     if kind == "decimal":
@@ -124,15 +124,15 @@ def _plain(text: str, kind: str) -> str:
         return str(BOOLEANS.get(text.strip().lower(), text))
     if kind == "interval":
         return re.sub(r"\+\s*", "", re.sub(r"-\s+", "-", text))
-    return _moment(text) if kind in {"date", "time", "timestamp", "timestamptz"} else text
+    return _normalize_datetime(text) if kind in {"date", "time", "timestamp", "timestamptz"} else text
 
 
-def _moment(text: str) -> str:
-    if found := _MONTH_FIRST.match(text):
-        month, day, year = found.groups()
+def _normalize_datetime(text: str) -> str:
+    if match := _MONTH_FIRST.match(text):
+        month, day, year = match.groups()
         century = "" if len(year) == 4 else "20" if year < "70" else "19"
-        text = f"{century}{year}-{month}-{day}{text[found.end() :]}"
-    text = _HALF_DAY.sub(lambda one: f"{int(one[1]) % 12 + 12 * (one[3] in 'pP'):02}{one[2]}", text)
+        text = f"{century}{year}-{month}-{day}{text[match.end() :]}"
+    text = _HALF_DAY.sub(lambda clock: f"{int(clock[1]) % 12 + 12 * (clock[3] in 'pP'):02}{clock[2]}", text)
     text = re.sub(r"^(\S++)(.*) BC$", r"\1 (BC)\2", text)
     if (zone := _ZONE.search(text)) and (east := minutes_east(zone[2])) is not None:
         hours, minutes = divmod(abs(east), 60)
@@ -141,33 +141,33 @@ def _moment(text: str) -> str:
     return re.sub(r"^(\d{4})(\d\d)(\d\d)$", r"\1-\2-\3", text)
 
 
-def _decimal_for(texts: list[str | None]) -> str:
-    parts = [(one or "0").lstrip("-").partition(".") for one in (*texts, "0")]
-    whole, scale = max(len(one[0]) for one in parts), max(len(one[2]) for one in parts)
+def _fit_decimal(texts: list[str | None]) -> str:
+    parts = [(part or "0").lstrip("-").partition(".") for part in (*texts, "0")]
+    whole, scale = max(len(part[0]) for part in parts), max(len(part[2]) for part in parts)
     if whole + scale > DIGITS_MAX:
         raise Failure.OUT_OF_RANGE.error(f"a numeric has more than {DIGITS_MAX} digits", hint="cast it to float8")
     return f"DECIMAL({whole + scale},{scale})"
 
 
-def _bytes(text: str) -> bytes:
+def _parse_bytea(text: str) -> bytes:
     if text.startswith("\\x"):
         return bytes.fromhex(text.replace("\\x", ""))  # DuckDB repeats the prefix for each byte
-    return _BYTE_ESCAPE.sub(lambda found: b"\\" if found[1] == b"\\" else bytes([int(found[1], 8)]), text.encode())
+    return _BYTE_ESCAPE.sub(lambda match: b"\\" if match[1] == b"\\" else bytes([int(match[1], 8)]), text.encode())
 
 
-def _jsonb(value: object) -> str:
+def _format_jsonb(value: object) -> str:
     if isinstance(value, dict):
         keys = sorted(value, key=lambda key: (len(key.encode()), key))
-        return "{" + ", ".join(f"{_jsonb(key)}: {_jsonb(value[key])}" for key in keys) + "}"
+        return "{" + ", ".join(f"{_format_jsonb(key)}: {_format_jsonb(value[key])}" for key in keys) + "}"
     if isinstance(value, list):
-        return "[" + ", ".join(map(_jsonb, value)) + "]"
+        return "[" + ", ".join(map(_format_jsonb, value)) + "]"
     if isinstance(value, Decimal):
-        return _plain(str(value), "decimal")
+        return _normalize(str(value), "decimal")
     return json.dumps(value, ensure_ascii=False).encode().decode()  # half a surrogate pair is an error
 
 
-def _unescaped(found: re.Match[str]) -> str:
-    escape = found[0][1:]
+def _unescape(match: re.Match[str]) -> str:
+    escape = match[0][1:]
     if escape[0] in "01234567":
         return bytes([int(escape, 8)]).decode()
     if escape[0] == "x" and escape[1:]:

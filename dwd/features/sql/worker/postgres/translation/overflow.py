@@ -16,19 +16,23 @@ _CHECKED: LiteralString = "CASE WHEN $1 THEN '#range: a float is out of range'::
 
 def without_overflow(query: Node) -> Node:
     """Returns the query with a check of the nodes that rules have marked with "may_overflow"."""
-    if not any(one.get("may_overflow") for one in nodes(query)):
+    if not any(part.get("may_overflow") for part in nodes(query)):
         return query
-    keys = {_outline(key) for one in nodes(query) for key in group_keys(one)}
+    keys = {_outline(key) for part in nodes(query) for key in group_keys(part)}
 
     def chain(node: Node, terms: list[Node]) -> Node:
-        """A key of GROUP BY must look the same everywhere, and an infinite divisor gives zero. Both end a chain."""
+        """Collects a chain of operators to check once, and appends its operands to `terms`.
+
+        A chain ends at a GROUP BY key, which must look the same everywhere. It also ends at a divisor, where an
+        infinity would vanish as zero.
+        """
         given = []
-        for at, one in enumerate(arguments(node)):
-            is_inner = all(each.get("may_overflow") and each.get("is_operator") for each in (node, one))
-            if is_inner and (function_name(node), at) != ("/", 1) and not (keys and _outline(one) in keys):
-                given.append(chain(one, terms))
+        for index, part in enumerate(arguments(node)):
+            is_inner = all(each.get("may_overflow") and each.get("is_operator") for each in (node, part))
+            if is_inner and (function_name(node), index) != ("/", 1) and not (keys and _outline(part) in keys):
+                given.append(chain(part, terms))
             else:
-                given.append(mapped(one, checked))
+                given.append(mapped(part, checked))
                 terms.append(given[-1])
         rest = mapped(node | {"arguments": [], "alias": "", "may_overflow": False}, checked)
         return call(node["function_name"], *given, like=rest)
@@ -38,11 +42,11 @@ def without_overflow(query: Node) -> Node:
             return None
         terms: list[Node] = []
         value = chain(node, terms)
-        tests = [fill("isfinite($1::DOUBLE)", one) for one in terms]
+        tests = [fill("isfinite($1::DOUBLE)", part) for part in terms]
         test = fill("NOT isfinite($1)", value)
         if node.get("is_operator"):
-            test = connected("OR", connected("AND", test, *tests), *_underflows(value, terms))
-        elif any("subquery" in one for one in nodes(value)):
+            test = connected("OR", connected("AND", test, *tests), *_build_underflow_tests(value, terms))
+        elif any("subquery" in part for part in nodes(value)):
             terms = [value]  # with a second aggregate, each level would repeat the next
         else:
             test, terms = connected("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
@@ -51,25 +55,25 @@ def without_overflow(query: Node) -> Node:
     return mapped(query, checked)
 
 
-def _underflows(node: Node, terms: list[Node]) -> Iterator[Node]:
+def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:
     """Yields a test for each product in a chain: it is zero, although none of its factors is."""
-    if any(node is one for one in terms):
+    if any(node is part for part in terms):
         return
     parts = arguments(node)
     if function_name(node) in {"*", "/"}:
-        parts = _factors(node, terms)
-        tests = (fill("$1::DOUBLE::BOOLEAN AND isfinite($2::DOUBLE)", one, one) for one in parts)
+        parts = _find_factors(node, terms)
+        tests = (fill("$1::DOUBLE::BOOLEAN AND isfinite($2::DOUBLE)", part, part) for part in parts)
         yield connected("AND", fill("NOT $1::BOOLEAN", node), *tests)
-    for one in parts:
-        yield from _underflows(one, terms)
+    for part in parts:
+        yield from _build_underflow_tests(part, terms)
 
 
-def _factors(node: Node, terms: list[Node]) -> list[Node]:
-    if function_name(node) not in {"*", "/"} or any(node is one for one in terms):
+def _find_factors(node: Node, terms: list[Node]) -> list[Node]:
+    if function_name(node) not in {"*", "/"} or any(node is part for part in terms):
         return [node]
-    return [factor for one in arguments(node) for factor in _factors(one, terms)]
+    return [factor for part in arguments(node) for factor in _find_factors(part, terms)]
 
 
 def _outline(node: Node) -> tuple[str, ...]:
-    """Equal expressions have equal outlines."""
-    return tuple(function_name(one) for one in nodes(node) if one.get("may_overflow"))
+    """Returns a fingerprint that is the same for equal expressions."""
+    return tuple(function_name(part) for part in nodes(node) if part.get("may_overflow"))

@@ -43,10 +43,10 @@ SEQUENCES_MAX = 100
 REPETITIONS_MAX = 9
 
 
-def _like(context: Context, subject: Node, pattern: Node) -> Node | None:
-    """The escape character is a backslash. Without one the operator stays, because DuckDB optimizes it."""
+def _translate_like(context: Context, subject: Node, pattern: Node) -> Node | None:
+    """Makes backslash the LIKE escape. If the pattern cannot contain one, DuckDB's optimized operator is kept."""
     name, text = function_name(context.node), context.text(pattern)
-    if not any(_may_give_backslash(context, one) for one in nodes(pattern)):
+    if not any(_may_give_backslash(context, part) for part in nodes(pattern)):
         return None
     test = call("ilike_escape" if "*" in name else "like_escape", subject, pattern, constant("\\"))
     if name == "~~" and (start := re.match(r"(?s)(?>\\.|[^\\%_])++", text or "")):
@@ -61,15 +61,17 @@ def _may_give_backslash(context: Context, node: Node) -> bool:
     return node.get("class") == "SUBQUERY" or function_name(node) == "chr" or "\\" in str(context.value(node))
 
 
-def _similar(context: Context, subject: Node, pattern: Node) -> Node | None:
+def _translate_similar(context: Context, subject: Node, pattern: Node) -> Node | None:
     if context.first_word(context.node) == "regexp_full_match":
         return None
     text = context.required_text(pattern, "pattern of SIMILAR TO")
     regular = text and _PIECE.sub(lambda piece: _SIMILAR.get(piece[0], piece[0]), text)
-    return call("regexp_full_match", *_operands(context, subject, context.string(regular, pattern))[:2])
+    return call("regexp_full_match", *_convert_operands(context, subject, context.string(regular, pattern))[:2])
 
 
-def _operands(context: Context, subject: Node, pattern: Node, flags: Node | None = None) -> tuple[Node, Node, Node]:
+def _convert_operands(
+    context: Context, subject: Node, pattern: Node, flags: Node | None = None
+) -> tuple[Node, Node, Node]:
     """Returns the subject, the pattern and the options for DuckDB's functions."""
     letters = (context.required_text(flags, "string of flags") or "") if flags else ""
     options = context.string(re.sub("[nmpw]", "", letters).replace("q", "l"), flags or {})
@@ -80,21 +82,27 @@ def _operands(context: Context, subject: Node, pattern: Node, flags: Node | None
     if (text := context.text(pattern)) is None:
         return fill(_ONLY_ASCII, subject, pattern), fill("$1 || $2", constant(mode), pattern), options
     # PostgreSQL takes the longest alternative, and RE2 the first.
-    pieces = _PIECE.findall(_WORDS.sub(lambda one: "|".join(sorted(one[0].split("|"), key=len, reverse=True)), text))
+    pieces = _PIECE.findall(_WORDS.sub(lambda part: "|".join(sorted(part[0].split("|"), key=len, reverse=True)), text))
     if {r"\b", r"\B"} & set(pieces):
         raise unsupported(r"\b or \B in a regular expression", r"PostgreSQL writes word boundaries as \y and \Y")
-    if any(one in {r"\y", r"\Y"} or (one.startswith("[^") and r"\W" in one) for one in pieces):
+    if any(part in {r"\y", r"\Y"} or (part.startswith("[^") and r"\W" in part) for part in pieces):
         subject = fill(_ONLY_ASCII, subject, constant(r"\y"))
-    return subject, context.string(mode + "".join(_piece(one, by_line=by_line) for one in pieces), pattern), options
+    return (
+        subject,
+        context.string(mode + "".join(_convert_piece(part, by_line=by_line) for part in pieces), pattern),
+        options,
+    )
 
 
-def _extracting(context: Context, subject: Node, written: Node, flags: Node | None = None) -> tuple[Node, Node, Node]:
-    """Is `_operands` where the extent of a match counts.
+def _prepare_extract(
+    context: Context, subject: Node, written: Node, flags: Node | None = None
+) -> tuple[Node, Node, Node]:
+    """Returns the subject, pattern and options for a function that depends on the extent of a match.
 
-    PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first.
-    They agree on each of the pattern's `_sequences`, so the query fails if one of those finds a preferred match.
+    PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first. They
+    agree on each expansion of the pattern, so the query fails if an expansion finds a preferred match.
     """
-    subject, pattern, flags = _operands(context, subject, written, flags)
+    subject, pattern, flags = _convert_operands(context, subject, written, flags)
     text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
     if "l" in letters or context.is_null(written):
         return subject, pattern, flags
@@ -105,31 +113,31 @@ def _extracting(context: Context, subject: Node, written: Node, flags: Node | No
     if _WORDS.fullmatch(body) or ("m" not in modes and _ends_with_anchor(body)):
         return subject, pattern, flags
     mark = "?" if _prefers_shortest(context.text(written) or "") else ""
-    for last in [one for one in _QUANTIFIER.finditer(body) if one[1]][-1:]:
+    for last in [item for item in _QUANTIFIER.finditer(body) if item[1]][-1:]:
         if not re.search(r"\||\)\{", body[last.end() :]):  # it decides only where the match ends
             body = body[: last.end(1)] + mark + body[last.end() :]
     pattern, options = context.string(modes + body, pattern), context.string(letters, flags)
-    sequences, too_long = _sequences(body, mark)
+    sequences, too_long = _expand(body, mark)
     if too_long:
         subject = fill(_FEW_REPETITIONS, subject, context.string(modes + "|".join(too_long), pattern), options)
-    if not sequences[1:] and all(one[2] == mark for one in _QUANTIFIER.finditer(body) if one[1]):
+    if not sequences[1:] and all(item[2] == mark for item in _QUANTIFIER.finditer(body) if item[1]):
         return subject, pattern, flags
-    variants = (context.string(f"{modes}{one}|{body}", pattern) for one in sequences)
-    found = [call("regexp_extract_all", subject, one, constant(0), options) for one in (pattern, *variants)]
+    variants = (context.string(f"{modes}{item}|{body}", pattern) for item in sequences)
+    matches = [call("regexp_extract_all", subject, item, constant(0), options) for item in (pattern, *variants)]
     # Where two lists first differ, both matches begin at one place. So the greater one is the longer one.
-    checked = fill(_PREFERRED, subject, call("least" if mark else "greatest", *found), found[0])
+    checked = fill(_PREFERRED, subject, call("least" if mark else "greatest", *matches), matches[0])
     return evaluating_once(checked, [subject]), pattern, flags
 
 
-def _capturing(context: Context, *given: Node) -> tuple[Node, Node, Node]:
-    """Is `_extracting` where the extent of each group counts too. It applies the same test to every group."""
-    subject, pattern, flags = _extracting(context, *given)
+def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
+    """Returns the operands for a function that uses capture groups, and checks the extent of each group too."""
+    subject, pattern, flags = _prepare_extract(context, *given)
     text, letters = context.text(pattern) or "", (context.text(flags) or "").replace("g", "")
     body = _MODES.sub("", text)
     if "(" not in _PIECE.findall(body) or "l" in letters:
         return subject, pattern, flags
     _refuse_skipped_groups(body)
-    pieces, starts = ["(?:" if one == "(" else one for one in _PIECE.findall(body)], []
+    pieces, starts = ["(?:" if item == "(" else item for item in _PIECE.findall(body)], []
     options, checked = context.string(letters, flags), subject
     for end, piece in enumerate(pieces):
         if piece.startswith("("):
@@ -138,20 +146,23 @@ def _capturing(context: Context, *given: Node) -> tuple[Node, Node, Node]:
             start = starts.pop()
             before, group, after = map("".join, (pieces[:start], pieces[start + 1 : end], pieces[end + 1 :]))
             mark = "?" if _prefers_shortest(group) else ""
-            if (sequences := _sequences(group, mark)[0])[1:]:
-                texts = (f"{text.removesuffix(body)}{before}({one}|{group}){after}" for one in (group, *sequences))
-                variants = (context.string(one, pattern) for one in texts)
-                found = [call("regexp_extract_all", subject, one, constant(1), options) for one in variants]
-                checked = fill(_PREFERRED, checked, call("least" if mark else "greatest", *found), found[0])
+            if (sequences := _expand(group, mark)[0])[1:]:
+                texts = (f"{text.removesuffix(body)}{before}({item}|{group}){after}" for item in (group, *sequences))
+                variants = (context.string(item, pattern) for item in texts)
+                matches = [call("regexp_extract_all", subject, item, constant(1), options) for item in variants]
+                checked = fill(_PREFERRED, checked, call("least" if mark else "greatest", *matches), matches[0])
     return subject if checked is subject else evaluating_once(checked, [subject]), pattern, flags
 
 
 def _refuse_skipped_groups(pattern: str) -> None:
-    """If the last repetition of a group skips an inner group, PostgreSQL gives NULL for it and RE2 an earlier match."""
+    """Rejects an optional group inside a repeated one.
+
+    If the last repetition skips it, PostgreSQL returns NULL but RE2 returns an earlier match.
+    """
     groups: list[set[str]] = [set()]
     closed = set[str]()
-    for found in _QUANTIFIER.finditer(pattern):
-        piece, inner, closed = found[0], closed, set()
+    for match in _QUANTIFIER.finditer(pattern):
+        piece, inner, closed = match[0], closed, set()
         if piece.startswith("("):
             groups.append({"captures"} if piece == "(" else set())
         elif piece == ")" and groups[1:]:
@@ -166,18 +177,21 @@ def _refuse_skipped_groups(pattern: str) -> None:
             groups[-1].add("skips")
 
 
-def _everywhere(context: Context, subject: Node, pattern: Node, flags: Node) -> tuple[Node, Node, Node]:
+def _check_empty_matches(context: Context, subject: Node, pattern: Node, flags: Node) -> tuple[Node, Node, Node]:
     """Checks operands that replace or split at each match. The engines differ on an empty match after another one."""
     text, letters = context.text(pattern), (context.text(flags) or "").replace("g", "")
     probe = "SELECT NOT regexp_matches('', ?::VARCHAR)"
     if "l" in letters or (text and context.connection.execute(probe, [text]).fetchall()[0][0]):
         return subject, pattern, flags
-    found = call("regexp_extract_all", subject, pattern, constant(0), context.string(letters, flags))
-    return evaluating_once(fill(_NO_EMPTY_MATCH, subject, found), [subject]), pattern, flags
+    matches = call("regexp_extract_all", subject, pattern, constant(0), context.string(letters, flags))
+    return evaluating_once(fill(_NO_EMPTY_MATCH, subject, matches), [subject]), pattern, flags
 
 
 def _prefers_shortest(pattern: str) -> bool:
-    """The first quantifier decides, unless alternatives or a quantified group enclose it."""
+    """Returns whether PostgreSQL prefers the shortest match.
+
+    The first quantifier decides, unless alternatives or a quantified group enclose it.
+    """
     groups: list[list[bool]] = [[]]
     atom = 0
     for piece in _QUANTIFIER.finditer(pattern):
@@ -195,129 +209,133 @@ def _prefers_shortest(pattern: str) -> bool:
 def _ends_with_anchor(pattern: str) -> bool:
     """Returns whether every match reaches the end of the text."""
     pieces = _PIECE.findall(pattern)
-    depths = accumulate(one.startswith("(") - (one == ")") for one in pieces)
+    depths = accumulate(piece.startswith("(") - (piece == ")") for piece in pieces)
     return pieces[-1:] == ["$"] and ("|", 0) not in zip(pieces, depths, strict=True)
 
 
-def _sequences(pattern: str, mark: str) -> tuple[list[str], list[str]]:
+def _expand(pattern: str, mark: str) -> tuple[list[str], list[str]]:
     """Expands a pattern by each choice of alternatives and each count of a group. Quantifiers get the `mark`.
 
     The second list has patterns that find more repetitions of a group than the first one covers.
     """
     groups: list[list[list[list[str]]]] = [[[]]]  # open groups > alternatives > atoms > expansions
     characters, too_long = set[str](), list[str]()
-    for found in _QUANTIFIER.finditer(f"({pattern})"):
-        piece, atoms = found[0], groups[-1][-1]
+    for match in _QUANTIFIER.finditer(f"({pattern})"):
+        piece, atoms = match[0], groups[-1][-1]
         if piece.startswith("("):
             groups.append([[]])
         elif piece == "|":
             groups[-1].append([])
         elif piece == ")" and groups[1:]:
             alternatives = groups.pop()
-            each = _bounded(f"(?:{''.join(choice)})" for one in alternatives for choice in product(*one))
+            each = _take_bounded(f"(?:{''.join(choice)})" for branch in alternatives for choice in product(*branch))
             widths = set(map(len, alternatives))
-            if len(widths) == 1 and all(characters.issuperset(atom) for one in alternatives for atom in one):
+            if len(widths) == 1 and all(characters.issuperset(atom) for branch in alternatives for atom in branch):
                 each = [f"(?:{'|'.join(each)})"]  # alternatives of one length do not compete
                 characters.update(each if widths == {1} else ())
             groups[-1][-1].append(each)
-        elif atoms and (found[1] or (piece[0] == "{" and piece[1:])):
-            quantifier, atom = found[1] or piece.rstrip("?"), atoms.pop()
+        elif atoms and (match[1] or (piece[0] == "{" and piece[1:])):
+            quantifier, atom = match[1] or piece.rstrip("?"), atoms.pop()
             is_character = characters.issuperset(atom)
-            atoms.append([atom[0] + quantifier + mark] if is_character else _repeated(atom, quantifier, too_long))
+            atoms.append([atom[0] + quantifier + mark] if is_character else _repeat(atom, quantifier, too_long))
         else:
             atoms.append([piece])
             characters.update([piece] if _CHARACTER.fullmatch(piece) else ())
-    return [one for atom in groups[0][0] for one in atom], too_long
+    return [branch for atom in groups[0][0] for branch in atom], too_long
 
 
-def _repeated(group: list[str], quantifier: str, too_long: list[str]) -> list[str]:
+def _repeat(group: list[str], quantifier: str, too_long: list[str]) -> list[str]:
     bounds = _COUNTS.get(quantifier, quantifier[1:-1]).split(",")
-    least, most = (int(one[:4] or REPETITIONS_MAX) for one in (bounds[0], bounds[-1]))
+    least, most = (int(item[:4] or REPETITIONS_MAX) for item in (bounds[0], bounds[-1]))
     counts = range(least, max(least, most) + 1)
     if not bounds[-1]:
         too_long.append(f"(?:{'|'.join(group)}){{{counts.stop}}}")
     if not group[1:]:
-        return _bounded(f"(?:{group[0]}{{{count}}})" for count in counts)
-    return _bounded("".join(one) for count in counts for one in product(group, repeat=min(count, REPETITIONS_MAX)))
+        return _take_bounded(f"(?:{group[0]}{{{count}}})" for count in counts)
+    return _take_bounded(
+        "".join(item) for count in counts for item in product(group, repeat=min(count, REPETITIONS_MAX))
+    )
 
 
-def _bounded(sequences: Iterable[str]) -> list[str]:
-    if len(found := list(islice(sequences, SEQUENCES_MAX + 1))) > SEQUENCES_MAX:
+def _take_bounded(sequences: Iterable[str]) -> list[str]:
+    if len(taken := list(islice(sequences, SEQUENCES_MAX + 1))) > SEQUENCES_MAX:
         what = f"extracting by more than {SEQUENCES_MAX} combinations of alternatives and repeated groups"
         raise unsupported(what, "repeat a class such as [a-z.], end the pattern with $, or use several patterns")
-    return found
+    return taken
 
 
-def _piece(piece: str, *, by_line: bool) -> str:
+def _convert_piece(piece: str, *, by_line: bool) -> str:
     if not piece.startswith("["):
         return _ESCAPES.get(piece, piece)
     if r"\W" in _IN_BRACKETS.findall(piece) and not piece.startswith("[^"):  # RE2 cannot nest a negated class
-        rest = _IN_BRACKETS.sub(lambda one: r"\s" if one[0] == r"\W" else one[0], piece)
-        return "(?:" + _ESCAPES[r"\W"] + f"|{_piece(rest, by_line=by_line)})"
+        rest = _IN_BRACKETS.sub(lambda match: r"\s" if match[0] == r"\W" else match[0], piece)
+        return "(?:" + _ESCAPES[r"\W"] + f"|{_convert_piece(rest, by_line=by_line)})"
     if by_line:
         piece = re.sub(r"^\[\^([]-]?)", r"[^\1\\n", piece)
-    return _IN_BRACKETS.sub(lambda one: _CLASSES.get(one[0], one[0]), piece)
+    return _IN_BRACKETS.sub(lambda match: _CLASSES.get(match[0], match[0]), piece)
 
 
-def _groups(context: Context, pattern: Node) -> range:
+def _number_groups(context: Context, pattern: Node) -> range:
     """Returns the numbers of the groups that capture. Without any, the whole match is the only one."""
     count = _PIECE.findall(context.required_text(pattern, "pattern with groups") or "").count("(")
     return range(min(count, 1), count + 1)
 
 
-def _all_matches(context: Context, *given: Node) -> Node:
-    subject, pattern, flags = _capturing(context, *given)
+def _extract_all(context: Context, *given: Node) -> Node:
+    subject, pattern, flags = _prepare_capture(context, *given)
     options = context.string((context.text(flags) or "").replace("g", ""), flags)
-    groups = (call("regexp_extract_all", subject, pattern, constant(n), options) for n in _groups(context, given[1]))
+    groups = (
+        call("regexp_extract_all", subject, pattern, constant(n), options) for n in _number_groups(context, given[1])
+    )
     template: LiteralString = '[["#group"["#at"] FOR "#group" IN $1] FOR "#at" IN generate_series(1, len($1[1]))]'
     return fill(template, call("list_value", *groups))
 
 
-def _matches(context: Context, *given: Node) -> Node | None:
-    """The parser gives `~` this name too. As a condition, the function itself is DuckDB's."""
+def _translate_matches(context: Context, *given: Node) -> Node | None:
+    """Translates regexp_matches and `~`, which parse alike. In a condition, the function keeps DuckDB's meaning."""
     parent = context.place.parents[-1]["type"] if context.place.parents else context.place.clause
     if parent != "function" and context.first_word(context.node) != "regexp_matches":
-        return call("regexp_matches", *_operands(context, *given))
+        return call("regexp_matches", *_convert_operands(context, *given))
     if parent not in {"select_list", "function", "ARRAY_EXTRACT"}:
         return None
     is_global = any("g" in (context.text(flags) or "") for flags in given[2:])
-    return fill("unnest($1)" if is_global else "unnest($1[:1])", _all_matches(context, *given))
+    return fill("unnest($1)" if is_global else "unnest($1[:1])", _extract_all(context, *given))
 
 
 def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, flags: Node | None = None) -> Node:
     if text := context.text(replacement):
-        escapes = {"&": r"\0", **{one: f"\\{one}" for one in "123456789\\"}}
-        text = re.sub(r"(?s)\\(.?)", lambda one: escapes.get(one[1], "\\" + one[0]), text)
+        escapes = {"&": r"\0", **{digit: f"\\{digit}" for digit in "123456789\\"}}
+        text = re.sub(r"(?s)\\(.?)", lambda match: escapes.get(match[1], "\\" + match[0]), text)
         replacement = context.string(text, replacement)
-    operands = _capturing if text is None or re.search(r"\\[1-9]", text) else _extracting
+    operands = _prepare_capture if text is None or re.search(r"\\[1-9]", text) else _prepare_extract
     subject, pattern, options = operands(context, subject, pattern, *filter(None, [flags]))
     if text != "" and "g" in (context.text(options) or ""):
-        subject, pattern, options = _everywhere(context, subject, pattern, options)
+        subject, pattern, options = _check_empty_matches(context, subject, pattern, options)
     return call("regexp_replace", subject, pattern, replacement, options)
 
 
-def _substring(context: Context, subject: Node, pattern: Node) -> Node:
-    group = _groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
-    operands = (_capturing if group else _extracting)(context, subject, pattern)
+def _translate_substring(context: Context, subject: Node, pattern: Node) -> Node:
+    group = _number_groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
+    operands = (_prepare_capture if group else _prepare_extract)(context, subject, pattern)
     return fill("regexp_extract_all($1, $2, $4, $3)[1]", *operands, constant(group))
 
 
 def _split(context: Context, *given: Node) -> Node:
-    parts = call("regexp_split_to_array", *_everywhere(context, *_extracting(context, *given)))
+    parts = call("regexp_split_to_array", *_check_empty_matches(context, *_prepare_extract(context, *given)))
     return call("unnest", parts) if function_name(context.node).endswith("table") else parts
 
 
 RULES: Rules = {
-    "~~ !~~ ~~* !~~*(_, _)": _like,
-    "regexp_full_match(_, _)": _similar,
-    "regexp_matches(_, _, text?)": _matches,
-    "regexp_match(_, _, text?)": lambda context, *given: fill("$1[1]", _all_matches(context, *given)),
-    "regexp_like(_, _, text?)": lambda context, *given: call("regexp_matches", *_operands(context, *given)),
+    "~~ !~~ ~~* !~~*(_, _)": _translate_like,
+    "regexp_full_match(_, _)": _translate_similar,
+    "regexp_matches(_, _, text?)": _translate_matches,
+    "regexp_match(_, _, text?)": lambda context, *given: fill("$1[1]", _extract_all(context, *given)),
+    "regexp_like(_, _, text?)": lambda context, *given: call("regexp_matches", *_convert_operands(context, *given)),
     "regexp_count(_, _)": lambda context, *given: fill(
-        "len(regexp_extract_all($1, $2))", *_extracting(context, *given)
+        "len(regexp_extract_all($1, $2))", *_prepare_extract(context, *given)
     ),
     "regexp_replace(_, _, _, text?)": _replace,
-    "regexp_substr(_, _)": _substring,
-    "substring(_, text)": _substring,
+    "regexp_substr(_, _)": _translate_substring,
+    "substring(_, text)": _translate_substring,
     "regexp_split_to_array regexp_split_to_table(_, _, text?)": _split,
 }

@@ -46,10 +46,10 @@ def _may_be_numeric(context: Context, node: Node) -> bool:
     name = node.get("function_name", "").lower()
     if name in {"sqrt", "ln", "log"} or STATISTICS.fullmatch(name):
         return not has_star(node)
-    return any(_may_be_numeric(context, term) for term in _terms(node))
+    return any(_may_be_numeric(context, term) for term in _find_terms(node))
 
 
-def _terms(node: Node) -> list[Node]:
+def _find_terms(node: Node) -> list[Node]:
     """Returns the operands that a node computes with, chooses from, or rounds by a rule of its own."""
     name = node.get("function_name", "").lower()
     is_arithmetic = KEEPS_KIND.fullmatch(name) or STATISTICS.fullmatch(name) or name in {"div", "width_bucket"}
@@ -69,7 +69,7 @@ def round_operands(context: Context, node: Node) -> None:
     """Rounds, in place, the operands and keys of an expression that are not its terms."""
     if node["class"] == "CAST" or node["type"] in {"OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"}:
         return
-    terms = set() if node.get("distinct") else set(map(id, _terms(node)))
+    terms = set() if node.get("distinct") else set(map(id, _find_terms(node)))
     values = [value for value in operands(node) if id(value) not in terms]
     if "subquery" in node and "child" in node:
         round_columns(context, node["subquery"]["node"])
@@ -126,7 +126,7 @@ def round_keys(context: Context, query: Node) -> None:
 
 
 def may_repeat(node: Node) -> bool:
-    """Is false if a copy could have another value, or if nested copies could multiply the query."""
+    """Returns whether the node is safe to duplicate: it has no subquery and no volatile function."""
     return not any("subquery" in part or is_volatile(part) for part in nodes(node))
 
 

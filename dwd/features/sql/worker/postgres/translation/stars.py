@@ -1,4 +1,4 @@
-"""Writes `*` out where PostgreSQL has other columns: the keys of USING come first, and names may repeat.
+"""Expands `*` where PostgreSQL's columns differ from DuckDB's: USING keys come first, and names may repeat.
 
 It also does so where a column is a quotient or an average, so that it can be rounded.
 """
@@ -32,28 +32,28 @@ def expand_stars(context: Context, query: Node) -> None:
     if not any(map(is_plain_star, items)):
         return
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
-    merges = _merges(query["from_table"])
+    merges = _merges_keys(query["from_table"])
     has_numerics = context.may_have_numerics and any(
         "subquery" in table or scope.with_query(table) for table in tables_of(scope.source)
     )
-    for at, item in reversed(list(enumerate(items))) if renames or merges or has_numerics else ():
-        found = _of_star(context, scope, item)
+    for index, item in reversed(list(enumerate(items))) if renames or merges or has_numerics else ():
+        columns = _expand_star(context, scope, item)
         needs_rounding = has_numerics and any(
-            is_numeric(context, column(*one.path) | {"scope": query["scope"]}) for one in found
+            is_numeric(context, column(*entry.path) | {"scope": query["scope"]}) for entry in columns
         )
-        renamed = {fold(one.name) for one in found if renames and one.name != one.path[-1]}
-        if renamed or needs_rounding or (found and merges):
+        renamed = {fold(entry.name) for entry in columns if renames and entry.name != entry.path[-1]}
+        if renamed or needs_rounding or (columns and merges):
             _require_clear_order(query, renamed)
-            each = (column(*one.path) | {"alias": one.name if renames else one.path[-1]} for one in found)
-            items[at : at + 1] = [one | {"scope": query["scope"]} for one in each]
-            query.get("postgres_names", [])[at : at + 1] = [one.name for one in found]
+            each = (column(*entry.path) | {"alias": entry.name if renames else entry.path[-1]} for entry in columns)
+            items[index : index + 1] = [entry | {"scope": query["scope"]} for entry in each]
+            query.get("postgres_names", [])[index : index + 1] = [entry.name for entry in columns]
 
 
-def _merges(source: Node) -> bool:
+def _merges_keys(source: Node) -> bool:
     if source["type"] != "JOIN":
         return False
     has_keys = "using_columns" in source or source.get("ref_type") == "NATURAL"
-    return has_keys or _merges(source["left"]) or _merges(source["right"])
+    return has_keys or _merges_keys(source["left"]) or _merges_keys(source["right"])
 
 
 def _may_repeat_names(context: Context, result: Node) -> bool:
@@ -70,8 +70,8 @@ def _ambiguous_names(query: Node) -> set[str]:
     """Returns the names that two different items of the select list have."""
     outlines, tables = defaultdict[str, set[object]](set), defaultdict[str, set[str]](set)
     for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
-        parts = (function_name(one) or fold(one.get("column_names", [""])[-1]) for one in nodes(item))
-        outlines[name].add((*filter(None, parts), *(str(one["literal"]) for one in nodes(item) if "literal" in one)))
+        parts = (function_name(part) or fold(part.get("column_names", [""])[-1]) for part in nodes(item))
+        outlines[name].add((*filter(None, parts), *(str(part["literal"]) for part in nodes(item) if "literal" in part)))
         tables[name].update(map(fold, item.get("column_names", [])[-2:-1]))
     return {name for name in outlines if name and (len(outlines[name]) > 1 or len(tables[name]) > 1)}
 
@@ -84,48 +84,51 @@ def _require_clear_order(query: Node, repeated: set[str]) -> None:
             )
 
 
-def _of_star(context: Context, scope: Scope, item: Node) -> list[_Column]:
-    """Returns no columns if they are unknown."""
+def _expand_star(context: Context, scope: Scope, item: Node) -> list[_Column]:
+    """Returns the columns that a star stands for, or an empty list if they are unknown."""
     source = scope.source
     if table := fold(item.get("relation_name", "")):
-        source = next((one for one in tables_of(source) if fold(alias_of(one)) == table), None)
-    return _of_source(context, scope, source) if source and is_plain_star(item) else []
+        source = next((joined for joined in tables_of(source) if fold(alias_of(joined)) == table), None)
+    return _expand_source(context, scope, source) if source and is_plain_star(item) else []
 
 
-def _of_source(context: Context, scope: Scope, source: Node) -> list[_Column]:
+def _expand_source(context: Context, scope: Scope, source: Node) -> list[_Column]:
     if source["type"] == "JOIN":
-        return _of_join(context, scope, source)
+        return _expand_join(context, scope, source)
     table = alias_of(source)
     own = list(context.columns(scope, scope.source or source, table) if table else context.columns(scope, source))
     named = scope.with_query(source).get("value", {})
     query = named.get("query_node") or source.get("subquery", {}).get("node")
     has_aliases = source.get("column_name_alias") or named.get("aliases")
-    names = _names(context, first_select(query)) if query and not has_aliases else own
+    names = _expand_names(context, first_select(query)) if query and not has_aliases else own
     pairs = zip(names if len(names) == len(own) else own, own, strict=True)
     repeated = {name for name, count in Counter(map(fold, names)).items() if count > 1}
-    return [_Column(name if fold(name) in repeated else one, (table, one) if table else (one,)) for name, one in pairs]
+    return [
+        _Column(name if fold(name) in repeated else actual, (table, actual) if table else (actual,))
+        for name, actual in pairs
+    ]
 
 
-def _names(context: Context, query: Node) -> list[str]:
+def _expand_names(context: Context, query: Node) -> list[str]:
     if "expanded_names" not in query:
         scope, names = context.scopes.of(query), []
         for item, name in zip(query["select_list"], query.get("postgres_names", ()), strict=False):
-            names += [name] if name else [one.name for one in _of_star(context, scope, item)]
+            names += [name] if name else [entry.name for entry in _expand_star(context, scope, item)]
         query["expanded_names"] = names
     return list(query["expanded_names"])
 
 
-def _of_join(context: Context, scope: Scope, join: Node) -> list[_Column]:
+def _expand_join(context: Context, scope: Scope, join: Node) -> list[_Column]:
     if join["join_type"] in {"SEMI", "ANTI"} or join.get("ref_type") == "ASOF":
         return []
-    left, right = _of_source(context, scope, join["left"]), _of_source(context, scope, join["right"])
-    first, second = ({fold(one.path[-1]): one for one in side} for side in (left, right))
+    left, right = _expand_source(context, scope, join["left"]), _expand_source(context, scope, join["right"])
+    first, second = ({fold(entry.path[-1]): entry for entry in side} for side in (left, right))
     common = [name for name in first if name in second]
     keys = common if join.get("ref_type") == "NATURAL" else list(map(fold, join.get("using_columns", ())))
-    is_unclear = any(not one.path[1:] for name in set(common) - set(keys) for one in (first[name], second[name]))
+    is_unclear = any(not entry.path[1:] for name in set(common) - set(keys) for entry in (first[name], second[name]))
     if not left or not right or not set(keys) <= set(common) or is_unclear:
         return []
     merged = [(second if join["join_type"] == "RIGHT" else first)[key] for key in keys]
     if join["join_type"] in {"FULL", "OUTER"}:
-        merged = [_Column(one.name, one.path[-1:]) for one in merged]
-    return merged + [one for one in left + right if fold(one.path[-1]) not in keys]
+        merged = [_Column(entry.name, entry.path[-1:]) for entry in merged]
+    return merged + [entry for entry in left + right if fold(entry.path[-1]) not in keys]

@@ -32,29 +32,29 @@ _CODECS: Mapping[tuple[str, str], LiteralString] = {
 }
 
 
-def _concatenation(context: Context, *given: Node) -> Node:
+def _concatenate(context: Context, *given: Node) -> Node:
     if "bytea" in map(context.kind, given):
-        return fill("$1 || $2", *(typed(context, one, "BLOB") for one in given)) | {"bound_type": "BLOB"}
+        return fill("$1 || $2", *(typed(context, side, "BLOB") for side in given)) | {"bound_type": "BLOB"}
     if "text" not in map(context.kind, given):
         return context.node
-    texts = (one if context.kind(one) in {"", "date"} else as_text(context, one) for one in given)
+    texts = (side if context.kind(side) in {"", "date"} else as_text(context, side) for side in given)
     return call("||", *texts, like=context.node) | {"bound_type": "VARCHAR"}
 
 
 def _concat(context: Context, *given: Node) -> Node:
-    texts = (one if context.kind(one) in {"", "date"} else output(context, one) for one in given)
+    texts = (arg if context.kind(arg) in {"", "date"} else output(context, arg) for arg in given)
     return call(function_name(context.node), *texts, like=context.node)
 
 
-def _substring(context: Context, text: Node, *bounds: Node) -> Node | None:
-    """DuckDB counts a negative start from the end, and a negative length backwards."""
-    if all((literal_of(one, "INTEGER") or "").isdigit() for one in bounds):
+def _translate_substring(context: Context, text: Node, *bounds: Node) -> Node | None:
+    """Translates substring(). DuckDB would count a negative start from the end, and a negative length backward."""
+    if all((literal_of(bound, "INTEGER") or "").isdigit() for bound in bounds):
         return None
     if bounds[1:] and function_name(context.node) == "substring" and all(map(context.is_untyped, bounds)):
         raise unsupported("substring() with a pattern and an escape", "cast positions to int, or call substr()")
     sql: LiteralString = """CASE WHEN $3 < 0 THEN error('the length of a substring is negative')
         WHEN $2 < 1 AND $3 >= 0 THEN left($1, greatest($2 + $3 - 1, 0)) ELSE substring($1, $2, $3) END"""
-    numbers = (fill("$1::BIGINT", one) if "identifier" in one else one for one in bounds)
+    numbers = (fill("$1::BIGINT", bound) if "identifier" in bound else bound for bound in bounds)
     return fill(sql if bounds[1:] else "substring($1, if($2 < 1, 1, $2))", text, *numbers)
 
 
@@ -67,21 +67,21 @@ def _split_part(context: Context, text: Node, separator: Node, number: Node) -> 
 
 
 def _format(context: Context, form: Node, *given: Node) -> Node | None:
-    """A format with braces and without %s, %I or %L is DuckDB's."""
+    """Translates format(). A format with braces and no %s, %I or %L keeps DuckDB's meaning."""
     if (text := context.text(form)) is None:
         check: LiteralString = "if(regexp_matches($1, '%[-$0-9]*[sIL]'), error('a format cannot be computed'), $1)"
         return call("format", cast(fill(check, form), "VARCHAR"), *given)
-    if "{" in text and not any(one[4] for one in _SPECIFIER.finditer(text)):
+    if "{" in text and not any(specifier[4] for specifier in _SPECIFIER.finditer(text)):
         return None
     parts, number = [constant("")], 0
-    for found in _SPECIFIER.finditer(text):
-        position, minus, width, conversion = found.groups()
+    for match in _SPECIFIER.finditer(text):
+        position, minus, width, conversion = match.groups()
         number = int(position or number + bool(conversion))
-        if found[0] == "%" or number > len(given):
+        if match[0] == "%" or number > len(given):
             hint = "give one argument for each %s, %I and %L, and write %% for a percent sign"
             raise Failure.INVALID_DATA.error("the format does not fit its arguments", hint=hint)
         if not conversion:
-            parts.append(context.string(found[0].replace("%%", "%"), form))
+            parts.append(context.string(match[0].replace("%%", "%"), form))
             continue
         part = fill(_CONVERSIONS[conversion], output(context, given[number - 1]))
         padded: LiteralString = "$1 || repeat(' ', $2 - len($1))" if minus else "repeat(' ', $2 - len($1)) || $1"
@@ -89,7 +89,7 @@ def _format(context: Context, form: Node, *given: Node) -> Node | None:
     return call("concat", *parts)
 
 
-def _recoded(context: Context, value: Node, codec: Node) -> Node | None:
+def _recode(context: Context, value: Node, codec: Node) -> Node | None:
     name, text = function_name(context.node), context.required_text(codec, "name of an encoding")
     if text is None:
         return cast(constant(None), "BLOB" if name in {"decode", "convert_to"} else "VARCHAR")
@@ -100,7 +100,7 @@ def _recoded(context: Context, value: Node, codec: Node) -> Node | None:
     raise unsupported(f"the encoding {text[:40]!r}", "use hex or base64 for bytes, and UTF8 for text")
 
 
-def _sha256(context: Context, value: Node) -> Node | None:
+def _translate_sha256(context: Context, value: Node) -> Node | None:
     value = typed(context, value, "BLOB")
     return fill("unhex(sha256($1))", value) if context.kind(value) == "bytea" or context.is_null(value) else None
 
@@ -115,14 +115,14 @@ def _type_name(context: Context, value: Node) -> Node:
     return fill("if($1 IS NULL, $2, $2)", value, constant(name))  # the operand may be the query's only aggregate
 
 
-def _rejoined(pieces: LiteralString) -> Callable[[Context, Node], Node]:
+def _make_join_rule(pieces: LiteralString) -> Callable[[Context, Node], Node]:
     return lambda _, text: joined(fill(pieces, text), constant(""))
 
 
 RULES: Rules = {
-    "||(_, _)": _concatenation,
+    "||(_, _)": _concatenate,
     "concat concat_ws(_, ...)": _concat,
-    "substring substr(_, _, _?)": _substring,
+    "substring substr(_, _, _?)": _translate_substring,
     "split_part(_, _, _)": _split_part,
     "format(_, ...)": _format,
     "length(bytea)": template("octet_length($1)"),
@@ -133,16 +133,16 @@ RULES: Rules = {
     "rtrim(_)": template("rtrim($1, ' ')"),
     "lpad(_, _)": template("lpad($1, $2, ' ')"),
     "rpad(_, _)": template("rpad($1, $2, ' ')"),
-    "reverse(text)": _rejoined("list_reverse(regexp_extract_all($1, '(?s).'))"),
+    "reverse(text)": _make_join_rule("list_reverse(regexp_extract_all($1, '(?s).'))"),
     "upper(_)": template("replace(upper($1), 'ẞ', 'ß')"),
-    "initcap(_)": _rejoined(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
+    "initcap(_)": _make_join_rule(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
         lambda "#word": upper("#word"[1]) || lower("#word"[2:]))"""),
     "chr(_)": template("CASE WHEN $1 = 0 THEN error('text cannot hold the character zero') ELSE chr($1) END"),
     "to_hex(int)": _to_hex,
     "quote_literal(_)": lambda context, value: fill(_QUOTED, as_text(context, value)),
     "quote_nullable(_)": lambda context, value: fill(_CONVERSIONS["L"], as_text(context, value)),
-    "encode decode convert_to convert_from(_, _)": _recoded,
-    "sha256(_)": _sha256,
+    "encode decode convert_to convert_from(_, _)": _recode,
+    "sha256(_)": _translate_sha256,
     "pg_typeof(_)": _type_name,
     "pg_size_pretty(_)": template("""CASE WHEN abs($1) < 10240 THEN $1 || ' bytes'
         WHEN abs($1) < 10239.5 * 2 ^ 10 THEN round($1 / 2 ^ 10)::BIGINT || ' kB'

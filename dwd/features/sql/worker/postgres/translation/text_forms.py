@@ -18,7 +18,7 @@ from dwd.features.sql.worker.syntax.expressions import call, cast, constant, dig
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
 FREE_SCALE = 19
-"""The scale of a `numeric` whose values each have their own. Its trailing zeros are not written."""
+"""The DECIMAL scale that represents an unconstrained `numeric`. Its trailing zeros are not printed."""
 _ERA = ((r" \(BC\)(.*)", r"\1 BC"),)
 _CORRECTIONS: Mapping[str, tuple[tuple[str, str], ...]] = {
     "date": _ERA,
@@ -53,8 +53,8 @@ def output(context: Context, node: Node) -> Node:
     """Returns the text of a value."""
     kind = context.kind(node)
     if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
-        texts = {id(one): output(context, one) for one in branches(node)}
-        return mapped(node, lambda one: texts.get(id(one))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
+        texts = {id(branch): output(context, branch) for branch in branches(node)}
+        return mapped(node, lambda branch: texts.get(id(branch))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
     if kind == "numeric":
         return as_kind("text", call_macro(context, "#text", round_digits(context, node))) | {"bound_type": "VARCHAR"}
     if kind == "float" and (number := literal_of(node, "NUMERIC")):
@@ -67,8 +67,8 @@ def output(context: Context, node: Node) -> Node:
 
 def is_whole_row(context: Context, node: Node) -> bool:
     """Returns whether the node is the name of a table."""
-    scope, path = context.scopes.of(node), [fold(one) for one in node.get("column_names", ())]
-    if not any([fold(alias_of(one))] == path and "function" not in one for one in tables_of(scope.source)):
+    scope, path = context.scopes.of(node), [fold(part) for part in node.get("column_names", ())]
+    if not any([fold(alias_of(table))] == path and "function" not in table for table in tables_of(scope.source)):
         return False
     return context.kind(node) == "struct" and path[0] not in map(fold, context.columns(scope, scope.source or {}))
 
@@ -76,13 +76,13 @@ def is_whole_row(context: Context, node: Node) -> bool:
 def fields_of(context: Context, row: Node) -> dict[str, Node]:
     is_named, fields = context.kind(row) == "struct", DuckDBPyType(context.type_of(row)).children
     return {
-        name if is_named else f"f{at}": call("struct_extract_at", row, constant(at)) | {"bound_type": str(kind)}
-        for at, (name, kind) in enumerate(fields, 1)
+        name if is_named else f"f{index}": call("struct_extract_at", row, constant(index)) | {"bound_type": str(kind)}
+        for index, (name, kind) in enumerate(fields, 1)
     }
 
 
 def by_type(context: Context, node: Node) -> Node:
-    """Returns the text of a value as far as its type in DuckDB tells it."""
+    """Returns an expression that formats a value based only on its DuckDB type."""
     name = context.type_of(node)
     match kind_of(name):
         case "text":
@@ -98,7 +98,7 @@ def by_type(context: Context, node: Node) -> Node:
             item = item if name.endswith("][]") else fill(_ELEMENT, item)
             text = fill("'{' || $1 || '}'", joined(for_each(node, item), constant(",")))
         case _ if function_name(node) == "row":
-            fields = (fill(_FIELD, output(context, one)) for one in arguments(node))
+            fields = (fill(_FIELD, output(context, field)) for field in arguments(node))
             text = fill("'(' || $1 || ')'", call("concat_ws", constant(","), *fields))
         case _:
             text = cast(node, "VARCHAR")
@@ -117,5 +117,5 @@ def for_each(array: Node, result: Node) -> Node:
 
 
 def joined(texts: Node, separator: Node) -> Node:
-    """DuckDB's array_to_string is a macro that repeats its argument, so it gets a variable."""
+    """Joins texts with a separator. It uses a lambda because DuckDB's array_to_string macro repeats its argument."""
     return fill('list_transform([$1], lambda "#texts": array_to_string("#texts", $2))[1]', texts, separator)

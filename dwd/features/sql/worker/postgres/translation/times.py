@@ -28,8 +28,8 @@ _FIELD = re.compile(
 )
 
 
-def _part(context: Context, field: Node, value: Node) -> Node | None:
-    """Seconds have a fraction, and no field is an integer, so dividing it keeps the remainder."""
+def _translate_date_part(context: Context, field: Node, value: Node) -> Node | None:
+    """Translates extract() and date_part(). Seconds keep their fraction, and no field divides as an integer."""
     name, is_extract = (context.text(field) or "").lower(), context.first_word(context.node) == "extract"
     if "identifier" in field or not name:  # the type must not depend on the value
         template: LiteralString = """CASE WHEN lower($1) IN ('s', 'sec', 'second', 'seconds') THEN microsecond($2) / 1e6
@@ -49,10 +49,10 @@ def _part(context: Context, field: Node, value: Node) -> Node | None:
     return as_kind("decimal" if is_extract else "float", context.node)
 
 
-def _truncated(context: Context, field: Node, value: Node, zone: Node | None = None) -> Node:
+def _truncate(context: Context, field: Node, value: Node, zone: Node | None = None) -> Node:
     if zone:
-        local = _in_zone(context, zone, cast(value, "TIMESTAMPTZ"))
-        return _in_zone(context, zone, _truncated(context, field, local))
+        local = _convert_zone(context, zone, cast(value, "TIMESTAMPTZ"))
+        return _convert_zone(context, zone, _truncate(context, field, local))
     value = as_instant(context, value)
     if (context.text(field) or "").lower().startswith(("cent", "millen")) and context.kind(value) != "interval":
         return fill("date_trunc($1, $2 - to_years(1)) + to_years(1)", field, value)
@@ -60,12 +60,15 @@ def _truncated(context: Context, field: Node, value: Node, zone: Node | None = N
 
 
 def as_instant(context: Context, value: Node) -> Node:
-    """PostgreSQL makes a timestamptz of a date where a function takes both kinds of timestamps."""
+    """Casts a date to timestamptz, as PostgreSQL does for functions that accept both timestamp types."""
     return cast(value, "TIMESTAMPTZ") if context.kind(value) == "date" else value
 
 
 def minutes_east(zone: str) -> int | None:
-    """Returns None for the name of a region. An offset counts westwards, and an abbreviation has no summer time."""
+    """Returns a zone's fixed offset east of UTC, or None for a region name.
+
+    Numeric offsets in the input count westward, and abbreviations ignore daylight saving time.
+    """
     name = zone.upper()
     if offset := _OFFSET.fullmatch(name):
         return (int(offset[2]) * 60 + int(offset[3] or 0)) * (1 if offset[1] == "-" else -1)
@@ -76,7 +79,7 @@ def minutes_east(zone: str) -> int | None:
     return None
 
 
-def _in_zone(context: Context, zone: Node, value: Node) -> Node:
+def _convert_zone(context: Context, zone: Node, value: Node) -> Node:
     value = cast(value, "TIMESTAMPTZ") if context.is_untyped(value) else as_instant(context, value)
     if context.text(zone) is None and context.kind(zone) == "text":
         zone = fill(_FULL_NAME, zone)
@@ -90,13 +93,13 @@ def _to_char(context: Context, value: Node, form: Node) -> Node:
     if not (text := context.required_text(form, "format")):
         return cast(constant(None), "VARCHAR")
     parts, moment = [], fill('"#moment"')
-    for found in _FIELD.finditer(text):
-        trimmed, written = found[1], found[2] or ""
+    for match in _FIELD.finditer(text):
+        trimmed, written = match[1], match[2] or ""
         field = written.upper()
         if field in _COMPUTED:
             part = fill(_COMPUTED[field], moment)
         else:
-            part = call("strftime", moment, context.string(_code(found), form))
+            part = call("strftime", moment, context.string(_to_strftime(match), form))
         if field in _NUMBERS and trimmed and field not in {"MS", "US"}:
             part = fill("$1::INT::VARCHAR", part)
         elif field and field not in _NUMBERS and not written.istitle():
@@ -107,9 +110,9 @@ def _to_char(context: Context, value: Node, form: Node) -> Node:
     return fill(template, value, call("concat", *parts))
 
 
-def _parsed(context: Context, value: Node, form: Node) -> Node:
+def _parse_datetime(context: Context, value: Node, form: Node) -> Node:
     text = context.required_text(form, "format")
-    codes = text and _FIELD.sub(_code, text)
+    codes = text and _FIELD.sub(_to_strftime, text)
     if codes and ("%Y" not in codes or re.search("%[GVu]", codes)):
         raise unsupported("reading a date without YYYY, or with ISO weeks,", "use strptime()")
     if codes and "%I" in codes and "%p" not in codes:  # PostgreSQL reads the hour 12 as midnight
@@ -118,18 +121,18 @@ def _parsed(context: Context, value: Node, form: Node) -> Node:
     return cast(call("strptime", value, context.string(codes, form)), target)
 
 
-def _code(found: re.Match[str]) -> str:
-    if plain := found[3] or found[4]:
+def _to_strftime(match: re.Match[str]) -> str:
+    if plain := match[3] or match[4]:
         return plain.replace("%", "%%")
-    if code := _CODES.get((found[2] or "").upper()):
+    if code := _CODES.get((match[2] or "").upper()):
         return code
-    raise unsupported(f"the format {found.string[found.start() :][:20]!r}", "use strftime() or strptime()")
+    raise unsupported(f"the format {match.string[match.start() :][:20]!r}", "use strftime() or strptime()")
 
 
 RULES: Rules = {
-    "date_part(_, _)": _part,
-    "date_trunc(_, _, _?)": _truncated,
-    "timezone(_, _)": _in_zone,
+    "date_part(_, _)": _translate_date_part,
+    "date_trunc(_, _, _?)": _truncate,
+    "timezone(_, _)": _convert_zone,
     "to_char(date|timestamp|timestamptz, _)": _to_char,
-    "to_date to_timestamp(_, _)": _parsed,
+    "to_date to_timestamp(_, _)": _parse_datetime,
 }

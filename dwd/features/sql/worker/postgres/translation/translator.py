@@ -64,7 +64,7 @@ for _signature in _RULES:
 
 def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position) -> tuple[Checked, Position]:
     """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
-    context = _with_rules(Context(connection, checked), checked, position)
+    context = _apply_rules(Context(connection, checked), checked, position)
     context.tree = without_overflow(context.tree)
     guard_subqueries(context)
     text = printed(connection, context.tree)
@@ -72,13 +72,13 @@ def translated(connection: duckdb.DuckDBPyConnection, checked: Checked, position
     values = {use["identifier"]: context.values[use["identifier"]] for use in names.parameters}
 
     def original(offset: int) -> int:
-        found = _counterpart(offset, tree, context.tree)
-        return 0 if found is None else position(found)
+        source_offset = _find_source_offset(offset, tree, context.tree)
+        return 0 if source_offset is None else position(source_offset)
 
     return replace(checked, text=text, tree=tree, values=values, edits=()), original
 
 
-def _with_rules(context: Context, checked: Checked, position: Position) -> Context:
+def _apply_rules(context: Context, checked: Checked, position: Position) -> Context:
     ColumnNames(context, checked.text).assign()
     for node, place in context.scopes.order:
         context.place = place
@@ -95,7 +95,7 @@ def _with_rules(context: Context, checked: Checked, position: Position) -> Conte
 
 
 def _translate(context: Context, node: Node) -> None:
-    """Changes the node in place, because scopes refer to it."""
+    """Translates a node in place, because scopes refer to it."""
     new = None
     if "column_names" in node and "scope" in node:
         context.scopes.correlate(node, lambda scope: table_of(context, scope, node))
@@ -111,7 +111,7 @@ def _translate(context: Context, node: Node) -> None:
         alias = context.node.pop("alias", "")
         if new := rule(context, context.node):
             if "class" in new:
-                new = documents.normalized(context, evaluating_once(new, _values(context.node)))
+                new = documents.normalized(context, evaluating_once(new, _flatten_operands(context.node)))
                 new = new | {"origin": node.get("query_location")}
             node.clear()
             node.update(new | ({"alias": alias} if alias else {}))
@@ -121,16 +121,16 @@ def _translate(context: Context, node: Node) -> None:
         round_keys(context, node)
 
 
-def _values(node: Node) -> list[Node]:
+def _flatten_operands(node: Node) -> list[Node]:
     """Returns the operands, and the fields of those that are rows."""
     given = list(operands(node))
-    return given + [field for one in given if function_name(one) == "row" for field in _values(one)]
+    return given + [field for arg in given if function_name(arg) == "row" for field in _flatten_operands(arg)]
 
 
-def _call(context: Context, node: Node) -> Node | None:
+def _translate_call(context: Context, node: Node) -> Node | None:
     given = arguments(node)
-    if any("name" in one for one in node.get("arguments", ())) or any(
-        one["type"] == "OPERATOR_UNPACK" for one in given
+    if any("name" in arg for arg in node.get("arguments", ())) or any(
+        arg["type"] == "OPERATOR_UNPACK" for arg in given
     ):
         return None
     for signature in _SIGNATURES.get(".".join(node["qualified_name"]["path"]).lower(), ()):
@@ -139,53 +139,55 @@ def _call(context: Context, node: Node) -> Node | None:
     return None
 
 
-def _try(_: Context, node: Node) -> Node:
-    """DuckDB allows no call of error() inside TRY."""
-    return mapped(node, lambda one: constant(None) if one.get("function_name") == "error" else None)
+def _translate_try(_: Context, node: Node) -> Node:
+    """Replaces error() calls with NULL, because DuckDB forbids them inside TRY."""
+    return mapped(node, lambda part: constant(None) if part.get("function_name") == "error" else None)
 
 
 def _matches(context: Context, signature: str, given: list[Node]) -> bool:
     kinds = signature.partition("(")[2][:-1].replace(",", "").split()
     if kinds[-1:] == ["..."]:
         kinds, given = kinds[:-1], given[: len(kinds) - 1]
-    if not sum("?" not in one for one in kinds) <= len(given) <= len(kinds):
+    if not sum("?" not in arg for arg in kinds) <= len(given) <= len(kinds):
         return False
-    pairs = ((kind.rstrip("?").split("|"), one) for kind, one in zip(kinds, given, strict=False))
-    return all(allowed == ["_"] or (context.kind(one) or _open(context, one)) in allowed for allowed, one in pairs)
+    pairs = ((kind.rstrip("?").split("|"), arg) for kind, arg in zip(kinds, given, strict=False))
+    return all(
+        allowed == ["_"] or (context.kind(arg) or _guess_kind(context, arg)) in allowed for allowed, arg in pairs
+    )
 
 
-def _open(context: Context, node: Node) -> str:
-    """A parameter without a value will be text when the statement runs."""
+def _guess_kind(context: Context, node: Node) -> str:
+    """Returns "text" for a NULL, because a parameter without a value will be text when the statement runs."""
     return "text" if context.is_null(node) else ""
 
 
-def _counterpart(offset: int, tree: Node, source: Node) -> int | None:
+def _find_source_offset(offset: int, tree: Node, source: Node) -> int | None:
     """Turns the offset of a node in the printed text into that of the node from which it was printed."""
 
     def label(node: Node) -> object:
         return node.get("type"), node.get("column_names"), node.get("function_name")
 
-    found = [node for node in nodes(tree) if node.get("query_location") == offset]
-    if not found:
+    matches = [node for node in nodes(tree) if node.get("query_location") == offset]
+    if not matches:
         return None
-    wanted = label(found[-1])
+    wanted = label(matches[-1])
     twins = (node for node in nodes(tree) if label(node) == wanted)
-    offsets = (at for node, at in _located(source, None) if label(node) == wanted)
-    return next(at for one, at in zip_longest(twins, offsets) if one is found[-1])
+    offsets = (location for node, location in _locate(source, None) if label(node) == wanted)
+    return next(location for twin, location in zip_longest(twins, offsets) if twin is matches[-1])
 
 
-def _located(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]:
-    """Yields each node with its offset. One that a rule has made has that of the expression that it replaces."""
+def _locate(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]:
+    """Yields each node with its source offset. A generated node gets the offset of the expression it replaces."""
     offset = node.get("query_location") or node.get("origin") or around
     yield node, offset
     for _, child in children(node):
-        yield from _located(child, offset)
+        yield from _locate(child, offset)
 
 
 _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
     "CONSTANT": literal,
     "CAST": translate_cast,
-    "OPERATOR_TRY": _try,
+    "OPERATOR_TRY": _translate_try,
     "SUBQUERY": arrays.subquery,
     "ARRAY_CONSTRUCTOR": arrays.constructor,
     "SELECT_NODE": expand_stars,
@@ -193,7 +195,7 @@ _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
     "TABLE_FUNCTION": table_function,
     "RECURSIVE_CTE_NODE": recursive_query,
     "SET_OPERATION_NODE": set_operation,
-    **dict.fromkeys(("FUNCTION", "WINDOW"), _call),
+    **dict.fromkeys(("FUNCTION", "WINDOW"), _translate_call),
     **dict.fromkeys(("ARRAY_EXTRACT", "ARRAY_SLICE"), arrays.subscript),
     **dict.fromkeys(("COMPARISON", "BETWEEN", "COMPARE_IN", "COMPARE_NOT_IN"), comparison),
     **dict.fromkeys(("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"), null_test),
