@@ -44,7 +44,10 @@ class Candidates:
         self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
 
     def _distinct(self, texts: Iterable[str]) -> set[str]:
-        """Short numbers count as one if they differ only in the digits 1 to 9, which no pattern tells apart."""
+        """Deduplicates values. Short numbers count as one if they differ only in the digits 1 to 9.
+
+        No pattern distinguishes those digits.
+        """
         distinct = set(texts)
         joined = "|".join(distinct)
         only_numbers = all(notation.decimal or notation.type.endswith("INT") for notation in self._fitting)
