@@ -21,7 +21,7 @@ class Rotation:
 
 
 async def note_rotation(job: RunningJob, clock: Clock) -> None:
-    """Does nothing while the control group keeps no records."""
+    """Records the time of the rotation. Does nothing if the control group does not support records yet."""
     try:
         await job.control(SetRecord(path=f"{_KIND}/last", body=to_json(Rotation(unix_ms=clock.unix_ms()))))
     except Conflict as error:
@@ -30,6 +30,6 @@ async def note_rotation(job: RunningJob, clock: Clock) -> None:
 
 
 def rotated_unix_ms(meta: MetaClient, clock: Clock) -> int:
-    """Returns the time by the local control state, or 0 where no rotation is known."""
+    """Returns the time of the last rotation from the local control state, or 0 if none is known."""
     known = Records(_KIND, Rotation, meta=meta, clock=clock).known(meta.view)
     return known[0].value.unix_ms if known else 0

@@ -92,7 +92,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """`start` starts the workers, once the node knows its addresses. Programs of 1.2 omit `disks` and `copy`."""
+    """Owns the workers, which `start` runs once addresses are known. Callers from 1.2 omit `disks` and `copy`."""
 
     node_context: NodeContext
     network: Network
@@ -126,7 +126,7 @@ class Background:
     async def open(
         cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata
     ) -> AsyncIterator[Background]:
-        """Register the fragment service; nothing works yet."""
+        """Builds the components and registers the fragment service, without starting any worker."""
         async with AsyncExitStack() as stack:
             topology = ControlTopology(node_context.identity.node_id, metadata.client.view)
             pass_on = storage.host.pass_bulk if isinstance(storage.host, ProcessHost) else None
@@ -164,7 +164,7 @@ class Background:
                 catalogue=catalogue,
                 healing=healing,
                 disks=build_device_membership(storage, metadata.client, topology, router, node_context.clock),
-                reports=_block_reports(node_context, storage, metadata, healing, catalogue, topology),
+                reports=_build_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=ObjectService(context),
                 object_context=context,
@@ -183,9 +183,7 @@ class Background:
             )
 
     def start(self, addresses: NodeAddresses) -> None:
-        """Start every background worker of the node: those that need the cluster's metadata as soon as a copy of
-        control is here. Each one that belongs to a leader rests on the other nodes.
-        """
+        """Starts all workers. Those that need metadata wait for the control state, and leader-only ones may idle."""
         self.network.whereabouts.listen_at(addresses.grpc)
         self._start_local_workers()
         self.storage.host.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
@@ -377,7 +375,7 @@ def discovery_worker(node_context: NodeContext, network: Network, host: Host) ->
     return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(hears_leader, host))
 
 
-def _block_reports(
+def _build_reports(
     node_context: NodeContext,
     storage: Storage,
     metadata: Metadata,

@@ -1,4 +1,4 @@
-"""Answers /metrics, which anybody may ask for as often and as slowly as they like.
+"""Serves /metrics to unauthenticated clients, which may scrape very often or read very slowly.
 
 Invariants:
 * one text is rendered at a time, and all who asked before it was begun share it;
@@ -25,8 +25,8 @@ SENT_MAX = 4
 
 
 @dataclass(slots=True, eq=False)
-class _Text:
-    """`number` counts the renderings. `pieces` is emptied when its readers are cut off."""
+class _Rendering:
+    """One rendering of the metrics, with its sequence `number`. `pieces` is emptied to cut off its readers."""
 
     number: int
     pieces: list[bytes]
@@ -34,51 +34,51 @@ class _Text:
 
 
 class Scrapes:
-    """Owned by one event loop."""
+    """Shares renderings of the metrics among concurrent scrapes. Use it from one event loop only."""
 
     def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        self._begun = 0
+        self._render_lock = asyncio.Lock()
+        self._renders_started = 0
         self._waiting = 0
-        self._newest: dict[tuple[Form, bool, bool], _Text] = {}
+        self._newest: dict[tuple[Form, bool, bool], _Rendering] = {}
         """The last text of each form, encoding and content. It is kept only while somebody waits."""
-        self._sent: list[_Text] = []
+        self._sent: list[_Rendering] = []
 
     async def answer(self, exchange: Exchange) -> Reply:
-        accepted = _weights(exchange.head.headers.get("accept", ""))
+        accepted = _parse_weights(exchange.head.headers.get("accept", ""))
         plain = accepted.get("text/plain", accepted.get("*/*", 0.0))
         openmetrics = accepted.get("application/openmetrics-text", 0.0)
         form = Form.OPENMETRICS if openmetrics > 0 and openmetrics >= plain else Form.PROMETHEUS
-        encodings = _weights(exchange.head.headers.get("accept-encoding", ""))
+        encodings = _parse_weights(exchange.head.headers.get("accept-encoding", ""))
         by_bucket = exchange.local or exchange.context.options.public_bucket_metrics
         return await self.reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
 
     async def reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
         """Returns a reply that has all that was recorded before this call, also by gateway workers."""
-        text = await self._fresh(form, gzip=gzip, by_bucket=by_bucket)
+        text = await self._render_fresh(form, gzip=gzip, by_bucket=by_bucket)
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
         if gzip:
             headers["Content-Encoding"] = "gzip"
         return Reply(headers=headers, stream=self._read(text), length=sum(map(len, text.pieces)))
 
-    async def _fresh(self, form: Form, *, gzip: bool, by_bucket: bool) -> _Text:
-        stale = self._begun
+    async def _render_fresh(self, form: Form, *, gzip: bool, by_bucket: bool) -> _Rendering:
+        stale = self._renders_started
         self._waiting += 1
         try:
-            async with self._turn:
+            async with self._render_lock:
                 text = self._newest.get((form, gzip, by_bucket))
                 if text is None or text.number <= stale or not text.pieces:
-                    self._begun += 1
+                    self._renders_started += 1
                     await increments.gather()
                     pieces = await in_turns(render(form, gzip=gzip, by_bucket=by_bucket, also=STANDARD))
-                    text = self._newest[form, gzip, by_bucket] = _Text(self._begun, pieces)
+                    text = self._newest[form, gzip, by_bucket] = _Rendering(self._renders_started, pieces)
                 return text
         finally:
             self._waiting -= 1
             if not self._waiting:
                 self._newest.clear()
 
-    async def _read(self, text: _Text) -> AsyncGenerator[bytes, None]:
+    async def _read(self, text: _Rendering) -> AsyncGenerator[bytes, None]:
         text.readers += 1
         if text not in self._sent:
             self._sent.append(text)
@@ -95,14 +95,14 @@ class Scrapes:
                 self._sent.remove(text)
 
 
-def _weights(header: str) -> dict[str, float]:
+def _parse_weights(header: str) -> dict[str, float]:
     """Returns the highest weight of each choice in `Accept` or `Accept-Encoding` (RFC 9110, section 12.4.2)."""
-    found: dict[str, float] = {}
+    weights: dict[str, float] = {}
     for choice in header.lower().replace(" ", "").split(","):
         name, *parameters = choice.split(";")
         try:
-            weight = next((float(one[2:]) for one in parameters if one.startswith("q=")), 1.0)
+            weight = next((float(parameter[2:]) for parameter in parameters if parameter.startswith("q=")), 1.0)
         except ValueError:
             continue
-        found[name] = max(found.get(name, 0.0), weight)
-    return found
+        weights[name] = max(weights.get(name, 0.0), weight)
+    return weights

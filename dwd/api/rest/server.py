@@ -57,7 +57,7 @@ from dwd.runtime.threads import started_pool
 
 HASH_THREADS = 1
 STOP_SECONDS = 2.0
-"""A stop waits no longer for what is not a blob: it may be a stream without an end."""
+"""How long a stop waits for requests other than blob requests, which may be endless streams."""
 ID_HEADER = "X-Request-Id"
 _LIMITS = HttpLimits(header_lines_max=128)
 _CLASSES: Classes = {
@@ -87,8 +87,8 @@ class RestServer:
         self._options = options or RestOptions()
         self._clock = clock
         self._authenticator = authenticator
-        self._route(probes)
-        self._probe_paths = frozenset(one.operation.path.text for one in probes)
+        self._set_routes(probes)
+        self._probe_paths = frozenset(probe.operation.path.text for probe in probes)
         self._load, self._loading, self._is_loaded = load, asyncio.Lock(), False
         self._rates = Rates(self._options.rate)
         self._context = RestContext(
@@ -105,11 +105,11 @@ class RestServer:
         self.meter = meter or SloMeter()
         """Counts the requests for blobs against the SLOs."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
-        """Says whether the node is failed over. Operators are served all the same."""
+        """Returns whether the node is failed over. Operators are served either way."""
         self.clients: set[str] = set()
         """The ids of the requests for blobs that are in progress."""
         self.mounts: dict[str, Mount] = {}
-        """Who answers below each first segment of a path, like "/ui"."""
+        """The handlers of path prefixes, by first segment, such as "/ui"."""
         self.port = self._options.port
         self._limiter = ConnectionLimiter("admin", self._options.gate, clock)
         self.requests = RequestLimiter(
@@ -120,9 +120,9 @@ class RestServer:
         self._listener: Listener | None = None
 
     async def start(self) -> int:
-        """Listen; the bound port. Raises Unavailable rest.cannot_listen."""
+        """Starts listening and returns the bound port. Raises Unavailable rest.cannot_listen."""
         options = self._options
-        self._http = HttpServer(self._serve, self._malformed, _LIMITS, cancels=True)
+        self._http = HttpServer(self._serve, self._reject_malformed, _LIMITS, cancels=True)
         listener = Listener(
             self._limiter,
             self._http.protocol,
@@ -160,16 +160,19 @@ class RestServer:
         if self._context.executor is not None:
             self._context.executor.shutdown(wait=False, cancel_futures=True)
 
-    def _route(self, endpoints: Sequence[Endpoint]) -> None:
+    def _set_routes(self, endpoints: Sequence[Endpoint]) -> None:
         self._router = Router(
-            Route(method=one.operation.method, template=one.operation.path, target=one) for one in endpoints
+            Route(method=endpoint.operation.method, template=endpoint.operation.path, target=endpoint)
+            for endpoint in endpoints
         )
-        self._of_blobs = frozenset(one.operation.name for one in endpoints if one.operation.tag == BLOBS)
+        self._blob_operations = frozenset(
+            endpoint.operation.name for endpoint in endpoints if endpoint.operation.tag == BLOBS
+        )
 
     async def _load_endpoints(self) -> None:
         async with self._loading:
             if not self._is_loaded:
-                self._route(await self._load())
+                self._set_routes(await self._load())
                 self._is_loaded = True
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
@@ -195,7 +198,7 @@ class RestServer:
             self.clients.discard(record.request_id)
             seconds = self._clock.monotonic() - started
             telemetry.finished(record, seconds, self._clock)
-            if record.operation in self._of_blobs:
+            if record.operation in self._blob_operations:
                 record.bytes_in = body.received
                 count_request(self.meter, record, seconds - ticket.transfer.waited_seconds, _CLASSES)
 
@@ -228,11 +231,11 @@ class RestServer:
             )
             return await self._call(endpoint, head, variables, body, record)
         except InvariantViolation as error:
-            return self._failed(error, record)
+            return self._report_failure(error, record)
         except DwError as error:
             return self._refuse(error, record)
         except Exception as error:  # noqa: BLE001 - whatever it is, this client gets an answer and others go on
-            return self._failed(error, record)
+            return self._report_failure(error, record)
 
     async def _call(
         self,
@@ -243,7 +246,7 @@ class RestServer:
         record: AccessRecord,
     ) -> Reply:
         operation, middleware = endpoint.operation, self._context.middleware
-        request = self._request(Interface.REST, head, record)
+        request = self._build_request(Interface.REST, head, record)
         request.action, request.effect = endpoint.method or operation.name, endpoint.effect
         request.key = head.key or (head.query.get("prefix", "") if endpoint.effect is Effect.LIST else "")
         request.bucket, request.version = head.bucket[:64], head.query.get("version", "")
@@ -282,7 +285,7 @@ class RestServer:
             for_operator = principal is not None and principal.is_operator
             return self._refuse(error, record, for_operator=for_operator, once="idempotency-key" in head.headers)
 
-    def _request(self, interface: Interface, head: RequestHead, record: AccessRecord) -> Request:
+    def _build_request(self, interface: Interface, head: RequestHead, record: AccessRecord) -> Request:
         return Request(
             door=interface,
             id=record.request_id,
@@ -294,7 +297,7 @@ class RestServer:
         )
 
     def _is_local(self, sender: Sender, host: str) -> bool:
-        """A proxy asks for others, and so does a browser that a stranger's name has led here (DNS rebinding)."""
+        """Returns whether the client is on this machine. Proxies and foreign host names (DNS rebinding) never count."""
         name = host_name(host)
         is_proxied = self._options.tls_proxy or self._options.tcp_proxies
         return not is_proxied and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
@@ -306,8 +309,8 @@ class RestServer:
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
         private = secure or is_loopback(sender.address) or _is_tunnel(request, sender, headers.get("host", ""))
-        asked = self._request(Interface.CONSOLE, head, record)
-        return MountRequest(head=head, body=body, record=record, request=asked, secure=secure, private=private)
+        console = self._build_request(Interface.CONSOLE, head, record)
+        return MountRequest(head=head, body=body, record=record, request=console, secure=secure, private=private)
 
     def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
         if endpoint.operation.tag == BLOBS:
@@ -328,7 +331,7 @@ class RestServer:
     async def _authenticate(
         self, operation: Operation, head: RequestHead, sender: Sender, request: Request
     ) -> Principal:
-        """Who calls, within its rate. Callers that nobody knows share the rate of their address."""
+        """Authenticates and rate-limits the caller. Failed attempts count against the source address."""
         private = bool(sender.tls_version) or self._options.tls_proxy or is_loopback(sender.address)
         request.credential = id_in_header(head.headers.get("authorization", ""))
         await self._context.middleware.screen(request)
@@ -340,34 +343,34 @@ class RestServer:
                 fresh=not operation.without_control,
             )
         except DwError:
-            self._keep_rate(sender.address, request)
+            self._enforce_rate(sender.address, request)
             raise
         request.who = principal.who
         request.role = principal.role.name.lower()
-        self._keep_rate(principal.peer.name, request)
+        self._enforce_rate(principal.peer.name, request)
         return principal
 
-    def _keep_rate(self, caller: str, request: Request) -> None:
-        """Raises Busy rest.too_many_requests."""
+    def _enforce_rate(self, caller: str, request: Request) -> None:
+        """Raises Busy rest.too_many_requests if the caller exceeds its rate limit."""
         if error := self._rates.refusal(caller, self._clock.monotonic(), "rest.too_many_requests"):
             telemetry.limited("rate")
             request.refused = True
             raise error
 
     def _refuse(self, error: DwError, record: AccessRecord, *, for_operator: bool = False, once: bool = False) -> Reply:
-        """`once`: however often the request is sent, it takes effect once."""
+        """Builds the error reply. `once` means that the request is idempotent, so it is safe to retry."""
         repeatable = once or record.method != "POST"
         problem = problem_of(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
         record.error = error.code
         self._refusals.note(error, caller=record.caller, request=record.request_id)
         return Reply(status=problem["status"], headers=problem_headers(problem), body=encode(problem))
 
-    def _failed(self, error: Exception, record: AccessRecord) -> Reply:
+    def _report_failure(self, error: Exception, record: AccessRecord) -> Reply:
         gateway_telemetry.failed(record.request_id, error)
         return self._refuse(DwError("rest.failed", "internal error"), record)
 
-    def _malformed(self) -> web.StreamResponse:
-        """Of bytes that are not HTTP, or whose head is over the limits."""
+    def _reject_malformed(self) -> web.StreamResponse:
+        """Builds the response to a request that is not valid HTTP, or whose headers are too large."""
         record = AccessRecord(request_id=self._next_id(), method="")
         error = InvalidArgument("rest.bad_http", "the request is not valid HTTP, or its headers are too large")
         reply = self._refuse(error, record)

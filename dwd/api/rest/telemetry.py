@@ -1,4 +1,4 @@
-"""What is counted and logged of every request to the REST API. Tokens never come here, only their ids."""
+"""Metrics and logs for REST requests. This module sees only the ids of tokens, never their secrets."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def limited(limit: str) -> None:
 
 
 def finished(record: AccessRecord, seconds: float, clock: Clock) -> None:
-    """Counts the request; logs who was refused for what they are, and what the node failed to do."""
+    """Records the request's metrics, and logs authentication failures, denials and server errors."""
     _REQUESTS.add(1, operation=record.operation, status=record.status)
     _SECONDS.record(seconds, exemplar_of(record, "rest", seconds, clock), operation=record.operation)
     if record.error and record.error not in ONLY_COUNTED and (record.status in {401, 403} or record.status >= 500):

@@ -76,8 +76,8 @@ def check_departure(departure: Departure, *, force: bool) -> tuple[str, ...]:
     """Returns the plan's warnings. Raises SafetyRefused."""
     if departure.blockers:
         raise SafetyRefused("node.cannot_leave", "; ".join(departure.blockers))
-    against = (*departure.refusals, *departure.shortages)
-    if against and not force:
-        raise SafetyRefused("node.unsafe", "; ".join(against), hint="add nodes or devices first, or pass --force")
+    objections = (*departure.refusals, *departure.shortages)
+    if objections and not force:
+        raise SafetyRefused("node.unsafe", "; ".join(objections), hint="add nodes or devices first, or pass --force")
     short = ("forced: the remaining devices do not have enough free space",) if departure.shortages else ()
     return (*departure.warnings, *(f"forced: {text}" for text in departure.refusals), *short)

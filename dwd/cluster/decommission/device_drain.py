@@ -1,7 +1,7 @@
-"""Kind "device.drain": a device is emptied, and read until it is. Cancelling takes it back. Kind "device.undrain" takes
-a drained one back.
+"""The jobs "device.drain" and "device.undrain". A drain empties a device, which serves reads meanwhile. Canceling or
+undraining returns it to service. The drain has two steps:
 
-    stop giving it anything new   draining: it stands in no new layout
+    stop giving it anything new   marks it as draining, so new layouts exclude it
     move its data                 until no row places anything there
 """
 
@@ -36,7 +36,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 
 class DeviceDrainKind:
-    """Argument: device."""
+    """The job that moves all data off a device. Its argument is `device`."""
 
     name = "device.drain"
 
@@ -49,13 +49,13 @@ class DeviceDrainKind:
         if row.state in FINAL_STATES:
             raise Conflict("device.gone", f"{named(topology, row)} is {row.state.name.lower()} and stores no data")
         held = await remaining(self._survey, row.device)
-        takers = [view for view in self._survey.topology.devices().values() if _takes(view, row.device)]
-        if not takers:
+        targets = [view for view in self._survey.topology.devices().values() if _can_receive_from(view, row.device)]
+        if not targets:
             raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
         warnings, conversions = await self._goals(row.device, force=force), tuple[str, ...]()
         needed_bytes, present = held.bytes, self._survey.layout()
         if present is not None and held.blocks:
-            after = await self._layout_without(present, row.device)
+            after = await self._plan_layout_without(present, row.device)
             loads = await self._survey.predict_loads(present, after)
             if len(after.devices) == 1:  # repair waits for another device instead of keeping a single copy
                 loads = tuple(replace(load, converted=None) for load in loads)
@@ -67,14 +67,14 @@ class DeviceDrainKind:
                 spaces = await self._survey.fleet.spaces()
                 stored = await self._survey.aside(lambda: movement.bytes_after)
                 needed_bytes = sum(size - spaces[device].used for device, size in stored.items() if device in spaces)
-        warnings = await self._check_space(takers, needed_bytes, force=force) + warnings
+        warnings = await self._check_space(targets, needed_bytes, force=force) + warnings
         name = named(topology, row)
         return JobPlan(
             steps=("stop giving it anything new", "move its data"),
             lines=(
                 (
                     f"{name} stops accepting new data and serves reads until it is empty; its data moves to "
-                    f"{len(takers)} other devices"
+                    f"{len(targets)} other devices"
                 ),
             ),
             warnings=warnings,
@@ -87,16 +87,18 @@ class DeviceDrainKind:
             details=encode_device(row, name),
         )
 
-    async def _check_space(self, takers: list[DeviceView], needed_bytes: int, *, force: bool) -> tuple[str, ...]:
+    async def _check_space(self, targets: list[DeviceView], needed_bytes: int, *, force: bool) -> tuple[str, ...]:
         """Raises SafetyRefused if the other devices lack the space for its data."""
         spaces = await self._survey.fleet.spaces()
-        free = sum(spaces[view.device].free for view in takers if view.device in spaces)
+        free = sum(spaces[view.device].free for view in targets if view.device in spaces)
         if free >= needed_bytes:
             return ()
-        said = f"its data needs {format_bytes(needed_bytes)}, but the other devices have only {format_bytes(free)} free"
+        message = (
+            f"its data needs {format_bytes(needed_bytes)}, but the other devices have only {format_bytes(free)} free"
+        )
         if not force:
-            raise SafetyRefused("device.no_room", said, hint="add capacity, or pass --force to move as much as fits")
-        return (said,)
+            raise SafetyRefused("device.no_room", message, hint="add capacity, or pass --force to move as much as fits")
+        return (message,)
 
     async def _goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
         """Raises SafetyRefused where a survival goal needs the device."""
@@ -104,15 +106,15 @@ class DeviceDrainKind:
         goals = {policy: bucket for policy, bucket in survey.policies().items() if policy.goal is not Goal.NONE}
         if present is None or not goals:
             return ()
-        after = await self._layout_without(present, device)
+        after = await self._plan_layout_without(present, device)
         lost = await survey.aside(partial(tuple, goals_lost(goals, survey.meta.view.topology(), present, after)))
         if lost and not force:
             raise SafetyRefused("device.breaks_goal", "; ".join(lost), hint="add a device first, or pass --force")
         return lost
 
-    async def _layout_without(self, present: Layout, device: DeviceId) -> Layout:
+    async def _plan_layout_without(self, present: Layout, device: DeviceId) -> Layout:
         members = [view for view in self._survey.topology.devices().values() if view.device != device]
-        wanted = sorted(layout_devices(members), key=lambda found: found.device)
+        wanted = sorted(layout_devices(members), key=lambda member: member.device)
         return await self._survey.aside(
             partial(plan_layout, wanted, epoch=LayoutEpoch(present.epoch + 1), previous=present)
         )
@@ -129,9 +131,11 @@ class DeviceDrainKind:
         if row is None or not row.draining:
             raise Conflict("device.taken_back", f"{name} was undrained while the job was running")
 
-    async def _place_without(self, job: RunningJob, device: DeviceId) -> None:
-        """Leaves the layout to the layout worker, unless operators manage layouts. It runs at each poll, since
-        operators may apply a layout that still names the device, or switch to manual layouts.
+    async def _remove_from_layout(self, job: RunningJob, device: DeviceId) -> None:
+        """Applies a layout without the device if layouts are manual. Otherwise the layout worker does it.
+
+        This runs at each poll, since operators may apply a layout that includes the device, or switch to manual
+        layouts.
         """
         survey = self._survey
         present = survey.layout()
@@ -139,7 +143,7 @@ class DeviceDrainKind:
             return
         if all(placed.device != device for placed in present.devices):
             return
-        layout = await self._layout_without(present, device)
+        layout = await self._plan_layout_without(present, device)
         try:
             await job.control(ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)))
         except Conflict as error:
@@ -152,7 +156,7 @@ class DeviceDrainKind:
         while True:
             before = clock.monotonic()
             await self._require_draining(device, name)
-            await self._place_without(job, device)
+            await self._remove_from_layout(job, device)
             left = await remaining(self._survey, device)
             now = clock.monotonic()
             total = max(total, left.bytes)
@@ -165,8 +169,8 @@ class DeviceDrainKind:
                 return
             blocker = f"a layout without {name}" if placed else ""
             if not placed and now - moved_at >= STALL_SECONDS:
-                takers = [view for view in self._survey.topology.devices().values() if _takes(view, device)]
-                blocker = repair_blocker(len(takers))
+                targets = [view for view in self._survey.topology.devices().values() if _can_receive_from(view, device)]
+                blocker = repair_blocker(len(targets))
             await job.report(done=total - left.bytes, total=total, blocker=blocker)
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
@@ -196,7 +200,7 @@ class DeviceDrainKind:
 
 
 class DeviceUndrainKind:
-    """Argument: device."""
+    """The job that returns a drained device to service. Its argument is `device`."""
 
     name = "device.undrain"
 
@@ -226,7 +230,7 @@ class DeviceUndrainKind:
 
 
 async def remaining(survey: Survey, device: DeviceId) -> Remaining:
-    """Returns what rows place on the device. Raises Unavailable."""
+    """Returns how much data the metadata still places on the device. Raises Unavailable."""
     deadline = survey.clock.monotonic() + ASK_SECONDS
     return await remaining_on(survey.meta, survey.topology, (device,), deadline=deadline)
 
@@ -244,5 +248,5 @@ def _check_width(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
     return ()
 
 
-def _takes(view: DeviceView, device: DeviceId) -> bool:
+def _can_receive_from(view: DeviceView, device: DeviceId) -> bool:
     return view.device != device and view.placed and view.health is DeviceHealth.UP

@@ -43,7 +43,7 @@ class DeviceFleet(Protocol):
     async def order_scrub(
         self, node: NodeId, order: str, devices: Collection[DeviceId], *, full_speed: bool, cancel: bool = False
     ) -> None:
-        """Harmless when repeated. Raises Unavailable when the node does not answer."""
+        """Starts or cancels a scrub on the node. Safe to repeat. Raises Unavailable if the node does not respond."""
         ...
 
 

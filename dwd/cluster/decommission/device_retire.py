@@ -1,5 +1,6 @@
-"""Kind "device.retire": a device that holds nothing any more leaves the cluster for good; by force one that still does,
-and what it holds is rebuilt from other fragments where there are enough.
+"""The job "device.retire", which permanently removes an empty device from the cluster.
+
+If forced, it also removes a device that stores data. That data is rebuilt where enough other fragments exist.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 
 class DeviceRetireKind:
-    """Argument: device."""
+    """The job that retires a device. Its argument is `device`."""
 
     name = "device.retire"
 
@@ -35,7 +36,7 @@ class DeviceRetireKind:
         if row.state is DeviceState.RETIRED:
             raise Conflict("device.retired", f"{name} is already retired")
         warnings: tuple[str, ...] = ()
-        refusal = await self._refusal(row, name)
+        refusal = await self._find_refusal(row, name)
         if refusal is not None:
             if not force:
                 raise refusal
@@ -54,29 +55,29 @@ class DeviceRetireKind:
             details=encode_device(row, name, forced=refusal is not None),
         )
 
-    async def _refusal(self, row: DeviceRow, name: str) -> SafetyRefused | None:
+    async def _find_refusal(self, row: DeviceRow, name: str) -> SafetyRefused | None:
         """Returns why the device should stay. It may go if it is empty and takes no new data, or is already lost."""
         if row.state is DeviceState.LOST:
             return None
         hint = f"run `dwctl device drain {row.device:016x}` first, or pass --force to discard its data"
         held = await remaining(self._survey, row.device)
         if held.blocks:
-            said = f"{name} stores {format_bytes(held.bytes)} in fragments of {held.blocks:,} blocks"
-            return SafetyRefused("device.holds_data", said, hint=hint)
+            message = f"{name} stores {format_bytes(held.bytes)} in fragments of {held.blocks:,} blocks"
+            return SafetyRefused("device.holds_data", message, hint=hint)
         layout = self._survey.layout()
-        placed = layout is not None and any(found.device == row.device for found in layout.devices)
+        placed = layout is not None and any(member.device == row.device for member in layout.devices)
         if placed or not row.draining:
-            said = f"{name} is in use: new blocks can still be placed on it"
-            return SafetyRefused("device.in_use", said, hint=hint)
+            message = f"{name} is in use: new blocks can still be placed on it"
+            return SafetyRefused("device.in_use", message, hint=hint)
         return None
 
     async def run(self, job: RunningJob) -> None:
-        """Checks again, since the device may have been reactivated after planning."""
+        """Retires the device after checking it again, since it may have been reactivated after planning."""
         device, name = decode_device(job.plan)
         await wait_for_downloads(job, self._survey, (device,), forced=is_forced(job.plan))
         row = await row_now(self._survey, device)
         if row is not None and row.state is not DeviceState.RETIRED and not is_forced(job.plan):
-            refusal = await self._refusal(row, name)
+            refusal = await self._find_refusal(row, name)
             if refusal is not None:
                 raise refusal
         retired = SetDeviceState(device=device, state=DeviceState.RETIRED, reason="retired by an operator")
@@ -89,15 +90,15 @@ class DeviceRetireKind:
             raise Unavailable(
                 "device.not_retired", f"this node's control group replica does not show {name} as retired yet"
             )
-        job.conclude(f"{name} left the cluster; next: {self._next(device)}")
+        job.conclude(f"{name} left the cluster; next: {self._describe_next_step(device)}")
 
-    def _next(self, device: DeviceId) -> str:
+    def _describe_next_step(self, device: DeviceId) -> str:
         """Tells the operator what to do with the disk, and with a node that has no other."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
         reuse = "mount an empty disk at its path and restart the node, or remove it from `[[device]]` in dwd.toml"
         others = row is not None and any(
-            other.node == row.node and other.state not in FINAL_STATES for other in topology.devices
+            sibling.node == row.node and sibling.state not in FINAL_STATES for sibling in topology.devices
         )
         if row is None or others:
             return reuse

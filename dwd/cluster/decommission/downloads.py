@@ -26,7 +26,7 @@ async def wait_for_downloads(
 ) -> None:
     """Waits until no pinned garbage is on those of the devices that are up. Raises Unavailable.
 
-    If `forced`, only blocks count that the other devices have too few fragments of.
+    If `forced`, waits only for blocks that cannot be read from the other devices.
     """
     if survey.ask_pins is None:
         return

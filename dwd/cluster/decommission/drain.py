@@ -1,5 +1,5 @@
-"""Kind "node.drain": a node is emptied, of votes and of data, and serves clients on. Kind "node.undrain": it is taken
-back.
+"""The jobs "node.drain" and "node.undrain". A drain moves all voters and data off a node, which keeps serving clients.
+An undrain reverses that. The drain has these steps:
 
     stop giving it anything new   state DRAINING: no vote, no place in new layouts
     move its replicas             until no group has a member there
@@ -32,7 +32,7 @@ DRAINING, DRAINED = NodeStanding.DRAINING, NodeStanding.DRAINED
 
 
 class DrainKind:
-    """Argument: node, by name or id."""
+    """The job that drains a node. Its argument is `node`, a name or id."""
 
     name = "node.drain"
 
@@ -95,7 +95,7 @@ class DrainKind:
 
 
 class UndrainKind:
-    """Argument: node, by name or id."""
+    """The job that returns a drained node to service. Its argument is `node`, a name or id."""
 
     name = "node.undrain"
 
@@ -129,7 +129,7 @@ class UndrainKind:
             await job.wait(POLL_SECONDS)
 
     def _is_placed(self, details: Details) -> bool:
-        """Is also true if operators manage layouts, or the node has no device that takes data."""
+        """Returns whether the layout includes all of the node's devices that accept data, or layouts are manual."""
         if not AUTOMATIC_LAYOUT.of(self._survey.meta.view.topology()):
             return True
         layout = self._survey.layout()

@@ -1,4 +1,4 @@
-"""The facts that a plan about a node is made from."""
+"""Collects the cluster state from which node jobs are planned."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ELECTION_POLL_SECONDS = 0.25
 
 
 class Fleet(Protocol):
-    """Raises what calls raise; nodes that do not answer are left out."""
+    """Queries the state of all nodes. Methods raise RPC errors, but omit nodes that do not respond."""
 
     async def groups(self) -> tuple[GroupFacts, ...]:
         """Returns every expected group as its leader sees it. An unreported one has no leader or members."""
@@ -47,7 +47,7 @@ class Fleet(Protocol):
 
 
 class Survey:
-    """Looks, and changes nothing."""
+    """Gives jobs read-only access to the cluster's groups, devices and layout."""
 
     ask_pins: AskPins | None = None
     """Asks all nodes which blocks their downloads need, once the daemon has set it."""
@@ -68,8 +68,9 @@ class Survey:
         return await asyncio.to_thread(work)
 
     async def settled_groups(self) -> tuple[GroupFacts, ...]:
-        """Returns the groups, after waiting for elections under way. A group has no leader for a moment whenever it
-        gets another, which a drain itself brings about, and that is no reason to refuse anything.
+        """Returns the groups, after waiting briefly for elections to finish.
+
+        A drain itself causes leader changes, so a moment without a leader is no reason to refuse a job.
         """
         deadline = self.clock.monotonic() + ELECTION_SECONDS
         while True:
@@ -102,7 +103,7 @@ class Survey:
         return tuple(row.device for row in self.meta.view.topology().devices if row.node == node)
 
     async def remaining(self, node: NodeId) -> Remaining:
-        """Returns what rows still place on the node's devices."""
+        """Returns how much data the metadata still places on the node's devices."""
         devices = self.devices(node)
         if not devices:
             return Remaining()
@@ -120,7 +121,7 @@ class Survey:
         return predict_drain_conversions(await self._loads(present), after)
 
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:
-        """Where nothing is stored nothing is lost."""
+        """Reads how much each profile stores. Empty profiles are omitted, since they have nothing to lose."""
         deadline = self.clock.monotonic() + ASK_SECONDS
         return tuple(load for load in await read_loads(self.meta, layout, deadline=deadline) if load.data_bytes)
 

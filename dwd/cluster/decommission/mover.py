@@ -55,6 +55,7 @@ class Mover:
         return row is not None and row.standing in standings
 
     async def stand(self, job: RunningJob, node: NodeId, standing: NodeStanding) -> None:
+        """Sets the node's state, such as active or draining."""
         await job.control(SetNodeStanding(node=node, standing=standing))
 
     async def leave(self, job: RunningJob, details: Details) -> None:
@@ -88,19 +89,19 @@ class Mover:
         """
         while True:
             groups = await self._survey.fleet.groups()
-            left = [group for group in groups if _stays(group, node, everything=everything)]
+            left = [group for group in groups if _may_be_member(group, node, everything=everything)]
             if not left:
                 return
-            await job.report(blocker=self._votes_blocker(left, node, name))
+            await job.report(blocker=self._describe_votes_blocker(left, node, name))
             await job.wait(POLL_SECONDS)
 
-    def _votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
+    def _describe_votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
         leaderless = [group.name for group in left if not group.leader]
         if leaderless:
             return f"a leader for {first_few(leaderless, GROUPS_NAMED_MAX)}"
-        told = f"{name} to leave {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
+        blocker = f"{name} to leave {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
         down = [row.name for row in self._survey.meta.view.topology().nodes if _is_away(row, node)]
-        return f"{told}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else told
+        return f"{blocker}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else blocker
 
     async def place_without(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
         """Ensures a layout without the node's devices. The worker normally creates it. The job does if operators manage
@@ -125,7 +126,7 @@ class Mover:
         except Conflict as error:
             if error.code != "meta.layout_epoch":
                 raise
-            # It may name the node: this step is tried again, and looks.
+            # The other layout may include the node, so this step is retried and checks again.
             raise Unavailable("node.layout_changed", "another layout was applied concurrently") from error
 
     async def move_data(self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False) -> int:
@@ -140,7 +141,7 @@ class Mover:
             total = max(total, left.bytes)
             if least is None or left.bytes < least:
                 least, moved_at = left.bytes, now
-            if not left.blocks and not self._placed(node):
+            if not left.blocks and not self._is_in_layout(node):
                 if not forced:
                     await wait_for_downloads(job, self._survey, self._survey.devices(node))
                 await job.report(done=total, total=total, flush=True)
@@ -148,21 +149,21 @@ class Mover:
             if forced and now - moved_at >= ABANDON_SECONDS:
                 return left.blocks
             stalled = now - moved_at >= STALL_SECONDS
-            blocker = await self._data_blocker(node, name) if stalled or not left.blocks else ""
+            blocker = await self._describe_data_blocker(node, name) if stalled or not left.blocks else ""
             await job.report(done=total - left.bytes, total=total, blocker=blocker)
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
-    def _placed(self, node: NodeId) -> bool:
+    def _is_in_layout(self, node: NodeId) -> bool:
         """Returns whether the newest layout still names devices of the node: then new blocks would still go there."""
         layout = self._survey.layout()
         return layout is not None and any(device.node == node for device in layout.devices)
 
-    async def _data_blocker(self, node: NodeId, name: str) -> str:
+    async def _describe_data_blocker(self, node: NodeId, name: str) -> str:
         topology = self._survey.meta.view.topology()
-        if self._placed(node):
+        if self._is_in_layout(node):
             return f"a layout without the devices of {name}"
         row = topology.node(node)
-        if row is not None and row.liveness is Liveness.DOWN and not self._given_up(node):
+        if row is not None and row.liveness is Liveness.DOWN and not self._are_devices_lost(node):
             return f"node {name}, which is down"
         away = [row.name for row in topology.nodes if _is_away(row, node)]
         if away:
@@ -173,7 +174,7 @@ class Mover:
             return "free space (all devices are full)"
         return repair_blocker(len(takers))
 
-    def _given_up(self, node: NodeId) -> bool:
+    def _are_devices_lost(self, node: NodeId) -> bool:
         views = self._survey.topology.devices().values()
         return all(view.health is DeviceHealth.LOST for view in views if view.node == node)
 
@@ -189,16 +190,16 @@ class Mover:
 
 def repair_blocker(takers: int) -> str:
     """Explains why data is stuck when `takers` other devices accept data. No two copies may share a device."""
-    told = "block repair: see `dwctl heal status`"
+    blocker = "block repair: see `dwctl heal status`"
     if takers >= COPIES_MAX:
-        return told
+        return blocker
     return (
-        f"{told}; blocks with more than {counted(takers, 'copy', 'copies')} need another device, or fewer copies: "
+        f"{blocker}; blocks with more than {counted(takers, 'copy', 'copies')} need another device, or fewer copies: "
         "`dwctl bucket set-profile`"
     )
 
 
-def _stays(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
+def _may_be_member(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
     """Returns True if the node is still a member, if that is unknown, or during a membership change."""
     if not group.leader:  # a cluster can live on after all replicas of its audit log were lost
         return group.group != AUDIT_GROUP or bool(group.configuration.members)

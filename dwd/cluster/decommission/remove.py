@@ -1,4 +1,4 @@
-"""Kind "node.remove": a node that is drained, or dead for good, leaves the cluster.
+"""The job "node.remove", which removes a drained or permanently failed node. It has these steps:
 
     give up its devices    drained: RETIRED; dead: LOST, so that what they held is rebuilt at once
     move its replicas      until no group has a voter there
@@ -6,7 +6,7 @@
     remove it              its rows go; its certificate is refused from now on, its id never comes back
     forget its replicas    until no group has any member there
 
-By force a node that lives and holds data is treated as dead, and blocks that nothing can rebuild are given up.
+If forced, a running node with data is treated as dead, and blocks that nothing can rebuild are given up.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ STEPS = ("give up its devices", "move its replicas", "rebuild its data", "remove
 
 
 class RemoveKind:
-    """Argument: node, by name or id."""
+    """The job that removes a node. Its argument is `node`, a name or id."""
 
     name = "node.remove"
 
@@ -62,7 +62,7 @@ class RemoveKind:
             )
         return JobPlan(
             steps=STEPS,
-            lines=self._lines(node, departure, drained=drained),
+            lines=self._describe_plan(node, departure, drained=drained),
             warnings=(
                 *check_departure(departure, force=force or drained),
                 *uninformed(self._survey, node),
@@ -74,7 +74,7 @@ class RemoveKind:
             details=encode_details(Details(node=hex_id(node.node), name=node.name, dead=not drained, forced=force)),
         )
 
-    def _lines(self, node: NodeRow, departure: Departure, *, drained: bool) -> tuple[str, ...]:
+    def _describe_plan(self, node: NodeRow, departure: Departure, *, drained: bool) -> tuple[str, ...]:
         last = (
             f"removal is permanent: the certificate and ID of {node.name} will be rejected; it can rejoin as a new node"
         )
@@ -103,7 +103,7 @@ class RemoveKind:
                 raise InvariantViolation(f"node.remove has no step {job.step}")
 
     async def _give_up(self, job: RunningJob, details: Details) -> None:
-        """Leaves LOST and RETIRED devices as they are. Does nothing if the node is already gone."""
+        """Marks the node's devices LOST or RETIRED, unless they already are or the node is gone."""
         await wait_for_downloads(job, self._survey, self._mover.living_devices(details.node_id), forced=True)
         row = await self._mover.row(details.node_id)
         if row is None:
@@ -123,7 +123,7 @@ class RemoveKind:
         job.conclude(f"{details.name} was removed: its certificate is rejected and its ID cannot be reused")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Devices that were given up stay so. A node that keeps others takes votes and data again."""
+        """Reactivates the node if it has usable devices left. Lost and retired devices are not restored."""
         await take_back(job, self._mover, details_of(job.plan))
 
 

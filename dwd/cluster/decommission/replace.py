@@ -1,8 +1,8 @@
-"""Kind "node.replace": a new node takes the place of an old one, which leaves.
+"""The job "node.replace", which moves an old node's data to a new node and removes the old one. Its steps are:
 
-stop giving it anything new   state DRAINING; of a dead one the devices are LOST
-give its places away          a layout in which the new node's devices stand where the old ones did, as far as they
-                              stand nowhere yet: then nothing else moves
+stop giving it anything new   state DRAINING; a dead node's devices become LOST
+give its places away          a layout in which the new node's devices take the old ones' slots, if they
+                              have no slots yet, so that nothing else moves
 move its replicas             until no group has a voter there
 move its data                 from the old node, or rebuilt when it is dead
 remove it                     as "node.remove" does
@@ -42,7 +42,7 @@ STEPS = (
 
 
 class ReplaceKind:
-    """Arguments: node and successor, by name or id."""
+    """The job that replaces a node. Its arguments are `node` and `successor`, each a name or id."""
 
     name = "node.replace"
 

@@ -1,8 +1,7 @@
-"""Kind "scrub": everything on the chosen devices is read and verified now, as fast as clients allow, or at full speed.
+"""The job "scrub", which verifies all data on the chosen devices, throttled by client load or at full speed.
 
-Each node reads its own devices (dwd.blocks.devices.scrub_worker); the job orders it, which is harmless when repeated,
-and adds up how far they are. What is bad is handed to repair by the node that finds it. Cancelling leaves what is left
-to the usual pace.
+Each node scrubs its own devices (`dwd.blocks.devices.scrub_worker`) and reports damage to repair. The job sends
+idempotent requests and sums up the progress. After a cancellation, the rest is scrubbed at the usual pace.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ POLL_SECONDS = 1.0
 
 
 class ScrubKind:
-    """Arguments: device or node (neither: all devices), speed."""
+    """The scrub job. Its arguments are `speed`, and `device` or `node`. By default it scrubs all devices."""
 
     name = "scrub"
 
@@ -41,89 +40,89 @@ class ScrubKind:
         if set(arguments) - {DEVICE, NODE, SPEED} or arguments.get(SPEED, PACED) not in {FULL, PACED}:
             raise InvalidArgument("scrub.arguments", f"scrub takes {DEVICE} or {NODE}, and {SPEED}={FULL} or {PACED}")
         topology = self._meta.view.topology()
-        chosen = _chosen(topology, arguments)
-        told = await self._fleet.devices("")
-        away = [row for row in chosen if row.device not in told or not told[row.device].answered]
-        here = [row for row in chosen if row not in away]
-        if not here:
+        chosen = _select_devices(topology, arguments)
+        progress = await self._fleet.devices("")
+        unreadable = [row for row in chosen if row.device not in progress or not progress[row.device].answered]
+        readable = [row for row in chosen if row not in unreadable]
+        if not readable:
             raise Unavailable("scrub.nothing", "none of the devices can be read now", hint="see `dwctl device list`")
-        total = sum(told[row.device].used_bytes for row in here)
+        total = sum(progress[row.device].used_bytes for row in readable)
         speed = "at full speed" if arguments.get(SPEED) == FULL else "throttled by client load"
-        devices = "device" if len(here) == 1 else "devices"
+        devices = "device" if len(readable) == 1 else "devices"
         return JobPlan(
             steps=("read and verify",),
-            lines=(f"read and verify {format_bytes(total)} on {len(here)} {devices}, {speed}",),
-            warnings=tuple(f"{named(topology, row)} cannot be read now and is skipped" for row in away),
+            lines=(f"read and verify {format_bytes(total)} on {len(readable)} {devices}, {speed}",),
+            warnings=tuple(f"{named(topology, row)} cannot be read now and is skipped" for row in unreadable),
             total=total,
             unit="bytes",
-            details=json.dumps([[hex_id(row.node), hex_id(row.device)] for row in here]).encode(),
+            details=json.dumps([[hex_id(row.node), hex_id(row.device)] for row in readable]).encode(),
         )
 
     async def run(self, job: RunningJob) -> None:
-        wanted, order = _wanted(job.plan), f"job-{job.id}"
+        wanted, order = _decode_devices(job.plan), f"job-{job.id}"
         while True:
-            first = self._first(job, wanted)
-            if first is not None:
-                await job.report(blocker=f"job {job_name(first)}, which reads the same devices")
+            older_job = self._find_older_scrub(job, wanted)
+            if older_job is not None:
+                await job.report(blocker=f"job {job_name(older_job)}, which reads the same devices")
                 await job.wait(POLL_SECONDS)
                 continue
-            told = await self._fleet.devices(order)
+            progress = await self._fleet.devices(order)
             topology = self._meta.view.topology()
-            left = [device for device in wanted if not _is_over(topology, device, told.get(device))]
-            silent = await self._order(job, order, told, {device: wanted[device] for device in left})
-            seen = _seen(told, wanted, order)
-            done, total = sum(p.done_bytes for p in seen), max(job.plan.total, sum(p.total_bytes for p in seen))
+            left = [device for device in wanted if not _is_over(topology, device, progress.get(device))]
+            silent = await self._request_scrubs(job, order, progress, {device: wanted[device] for device in left})
+            started = _select_started(progress, wanted, order)
+            done, total = sum(p.done_bytes for p in started), max(job.plan.total, sum(p.total_bytes for p in started))
             if not left:
-                job.conclude(_result(seen, len(wanted)))
+                job.conclude(_summarize(started, len(wanted)))
                 await job.report(done=total, total=total, flush=True)
                 return
-            away = [d for d in left if _away(told, d) or wanted[d] in silent]
+            away = [d for d in left if _is_unresponsive(progress, d) or wanted[d] in silent]
             names = [named(topology, row) for d in away if (row := topology.device(d)) is not None]
             blocker = f"{names[0]}, which is not responding" if names else ""
             await job.report(done=min(done, total), total=total, blocker=blocker)
             await job.wait(POLL_SECONDS)
 
-    def _first(self, job: RunningJob, wanted: Mapping[DeviceId, NodeId]) -> JobId | None:
+    def _find_older_scrub(self, job: RunningJob, wanted: Mapping[DeviceId, NodeId]) -> JobId | None:
         """Finds an older scrub of any of the devices. A device keeps only one request, so two concurrent scrubs would
         restart each other forever.
         """
         for row in self._meta.view.live_jobs():
             is_older = row.kind == self.name and row.job < job.id and row.state is not JobState.PAUSED
-            if is_older and not wanted.keys().isdisjoint(_wanted(row.plan)):
+            if is_older and not wanted.keys().isdisjoint(_decode_devices(row.plan)):
                 return row.job
         return None
 
-    async def _order(
-        self, job: RunningJob, order: str, told: Mapping[DeviceId, ScrubProgress], left: Mapping[DeviceId, NodeId]
+    async def _request_scrubs(
+        self, job: RunningJob, order: str, progress: Mapping[DeviceId, ScrubProgress], left: Mapping[DeviceId, NodeId]
     ) -> set[NodeId]:
         """Requests a scrub of the devices that have not begun. Returns the nodes that did not accept it."""
         full, silent = job.arguments.get(SPEED) == FULL, set[NodeId]()
         for node in set(left.values()):
-            mine = [d for d in left if left[d] == node and not (d in told and told[d].order == order)]
+            unstarted = [d for d in left if left[d] == node and not (d in progress and progress[d].order == order)]
             try:
-                if mine:
-                    await self._fleet.order_scrub(node, order, mine, full_speed=full)
+                if unstarted:
+                    await self._fleet.order_scrub(node, order, unstarted, full_speed=full)
             except DwError:
                 silent.add(node)
         return silent
 
     async def verify(self, job: RunningJob) -> None:
-        """The last poll showed that all was read. A node that took the job over since reports the findings again."""
-        wanted, order = _wanted(job.plan), f"job-{job.id}"
-        told, topology = await self._fleet.devices(order), self._meta.view.topology()
-        if all(_is_over(topology, device, told.get(device)) for device in wanted):
-            job.conclude(_result(_seen(told, wanted, order), len(wanted)))
+        """Reports the findings again, in case another node took over the job after the last poll."""
+        wanted, order = _decode_devices(job.plan), f"job-{job.id}"
+        progress, topology = await self._fleet.devices(order), self._meta.view.topology()
+        if all(_is_over(topology, device, progress.get(device)) for device in wanted):
+            job.conclude(_summarize(_select_started(progress, wanted, order), len(wanted)))
 
     async def cancelled(self, job: RunningJob) -> None:
-        for node in set(_wanted(job.plan).values()):
+        for node in set(_decode_devices(job.plan).values()):
             try:
                 await self._fleet.order_scrub(node, f"job-{job.id}", (), full_speed=False, cancel=True)
             except DwError:
                 continue  # it reads on to the end of its pass: nothing is wrong with that
 
 
-def _chosen(topology: Topology, arguments: Mapping[str, str]) -> list[DeviceRow]:
-    """Raises NotFound, Conflict, InvalidArgument."""
+def _select_devices(topology: Topology, arguments: Mapping[str, str]) -> list[DeviceRow]:
+    """Returns the devices that the arguments select. Raises NotFound, Conflict or InvalidArgument."""
     if DEVICE in arguments and NODE in arguments:
         raise InvalidArgument("scrub.arguments", f"specify {DEVICE} or {NODE}, not both")
     if DEVICE in arguments:
@@ -138,29 +137,31 @@ def _chosen(topology: Topology, arguments: Mapping[str, str]) -> list[DeviceRow]
     return rows
 
 
-def _wanted(plan: JobPlan) -> dict[DeviceId, NodeId]:
+def _decode_devices(plan: JobPlan) -> dict[DeviceId, NodeId]:
     return {DeviceId(parse_hex_id(device)): NodeId(parse_hex_id(node)) for node, device in json.loads(plan.details)}
 
 
-def _seen(told: Mapping[DeviceId, ScrubProgress], wanted: Mapping[DeviceId, NodeId], order: str) -> list[ScrubProgress]:
-    return [told[device] for device in wanted if device in told and told[device].order == order]
+def _select_started(
+    progress: Mapping[DeviceId, ScrubProgress], wanted: Mapping[DeviceId, NodeId], order: str
+) -> list[ScrubProgress]:
+    return [progress[device] for device in wanted if device in progress and progress[device].order == order]
 
 
-def _is_over(topology: Topology, device: DeviceId, told: ScrubProgress | None) -> bool:
+def _is_over(topology: Topology, device: DeviceId, progress: ScrubProgress | None) -> bool:
     """Returns whether the device was read completely, or was given up and has nothing to read."""
     row = topology.device(device)
-    return row is None or row.state in FINAL_STATES or (told is not None and told.done)
+    return row is None or row.state in FINAL_STATES or (progress is not None and progress.done)
 
 
-def _away(told: Mapping[DeviceId, ScrubProgress], device: DeviceId) -> bool:
-    return device not in told or not told[device].answered
+def _is_unresponsive(progress: Mapping[DeviceId, ScrubProgress], device: DeviceId) -> bool:
+    return device not in progress or not progress[device].answered
 
 
-def _result(seen: list[ScrubProgress], wanted: int) -> str:
-    fragments, size, found = sum(p.fragments for p in seen), sum(p.done_bytes for p in seen), sum(p.found for p in seen)
-    said = f"{counted(fragments, 'fragment', commas=True)} verified, {format_bytes(size)}; {found:,} bad"
+def _summarize(seen: list[ScrubProgress], wanted: int) -> str:
+    fragments, size, bad = sum(p.fragments for p in seen), sum(p.done_bytes for p in seen), sum(p.found for p in seen)
+    summary = f"{counted(fragments, 'fragment', commas=True)} verified, {format_bytes(size)}; {bad:,} bad"
     return (
-        said
+        summary
         if len(seen) == wanted
-        else f"{said}; {counted(wanted - len(seen), 'device was', 'devices were')} lost or retired during the scrub"
+        else f"{summary}; {counted(wanted - len(seen), 'device was', 'devices were')} lost or retired during the scrub"
     )

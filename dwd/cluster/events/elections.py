@@ -1,4 +1,4 @@
-"""Tells the elections that this node won: one event for all groups that it took over from the same node.
+"""Reports the elections that this node won: one event for all groups that it took over from the same node.
 
 A new leader is elected before the control group marks the old one down. So an election is reported only once the former
 leader is either marked down or heard from. That puts the cause before its effect.
@@ -19,12 +19,12 @@ from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.raft.host.leadership import NO_NODE, Election
 
 GATHER_SECONDS = 3.0
-"""Elections of so long a time go into one event."""
+"""Elections within this period are combined into one event."""
 PATIENCE_SECONDS = 12.0
-"""A new control leader calls a silent node down well before this."""
+"""The longest delay of an event. A new control leader marks an unresponsive node down well before this."""
 HEARD_SECONDS = 1.5
 GROUPS_MAX = 1_000
-"""One event has at most so many groups as its subjects."""
+"""The maximum number of groups in one event."""
 GROUPS_NAMED_MAX = 4
 RECENT_MS = 120_000
 HAND_OVERS = ("failover.began", "failover.relieved")
@@ -42,23 +42,23 @@ class ElectionSource(Protocol):
 
 
 @dataclass(slots=True, kw_only=True)
-class _Won:
-    """The groups that were taken over from one node and are not told yet."""
+class _Takeover:
+    """The groups that were taken over from one node and have not been reported yet."""
 
     since: float
     terms: dict[GroupId, Term] = field(default_factory=dict)
 
 
 class Elections:
-    """A `Source`."""
+    """The event `Source` for elections that this node wins."""
 
     def __init__(self, *, node: NodeId, host: ElectionSource) -> None:
         self._node, self._host = node, host
-        self._won: dict[NodeId, _Won] = {}
+        self._won: dict[NodeId, _Takeover] = {}
 
     def look(self, now: float) -> None:
         for group, election in self._host.take_elections().items():
-            self._won.setdefault(election.former, _Won(since=now)).terms[group] = election.term
+            self._won.setdefault(election.former, _Takeover(since=now)).terms[group] = election.term
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:
         own = topology.node(self._node)
@@ -73,7 +73,7 @@ class Elections:
         if won.terms:
             self._won[former] = won
         about = [subjects.node(own.name)]
-        text = f"{own.name} was {'reelected' if former == own.node else 'elected'} leader of {_named(groups)}"
+        text = f"{own.name} was {'reelected' if former == own.node else 'elected'} leader of {_format_groups(groups)}"
         causes: tuple[Cause, ...] = ()
         if former == NO_NODE:
             causes = (
@@ -83,10 +83,10 @@ class Elections:
         elif former != own.node:
             row = topology.node(former)
             name = hex_id(former) if row is None else row.name
-            text = f"{own.name} took over {_named(groups)} from {name}"
+            text = f"{own.name} took over {_format_groups(groups)} from {name}"
             about.append(subjects.node(name))
             is_relieved = any(former in absences(topology, kind) for kind in (AbsenceKind.FAILOVER, AbsenceKind.RELIEF))
-            causes = () if row is None else _why_it_gave_up(row, own, groups, is_relieved=is_relieved)
+            causes = () if row is None else _list_causes(row, own, groups, is_relieved=is_relieved)
         about += map(subjects.group, groups)
         return RecordEvent(kind="group.elected", text=text, about=tuple(about), causes=causes, key=key)
 
@@ -96,10 +96,8 @@ class Elections:
         return waited >= (GATHER_SECONDS if settled else PATIENCE_SECONDS)
 
 
-def _why_it_gave_up(
-    former: NodeRow, own: NodeRow, groups: Sequence[GroupId], *, is_relieved: bool
-) -> tuple[Cause, ...]:
-    """Names what may have ended the former leadership, the most telling first."""
+def _list_causes(former: NodeRow, own: NodeRow, groups: Sequence[GroupId], *, is_relieved: bool) -> tuple[Cause, ...]:
+    """Returns the possible causes of the leader change, the most likely first."""
     node = subjects.node(former.name)
     causes = [Cause(about=node, kinds=("node.down",))] if former.liveness is Liveness.DOWN else []
     if is_relieved:
@@ -112,7 +110,7 @@ def _why_it_gave_up(
     return tuple(causes)
 
 
-def _named(groups: Sequence[GroupId]) -> str:
+def _format_groups(groups: Sequence[GroupId]) -> str:
     """Returns "the control group and shards 1, 4", or "the control group and 800 shards"."""
     shards = [str(group) for group in groups if group_kind(group) == "shard"]
     listed = f"{len(shards):,} shards" if len(shards) > GROUPS_NAMED_MAX else f"shards {', '.join(shards)}"

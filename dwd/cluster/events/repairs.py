@@ -1,4 +1,4 @@
-"""Tells repairs in bulk: one event when a run of them has begun, and one when it is over.
+"""Reports repairs in bulk: one event when a run of them has begun, and one when it is over.
 
 A run is over once nothing was repaired and nothing waited for QUIET_SECONDS. Runs of fewer than BULK_BLOCKS are left to
 the repair log (`dwctl heal list`), which knows every single block.
@@ -29,7 +29,7 @@ _NEEDS = {
     Need.WEAKER: ("restore full redundancy of blocks stored on too few devices", (_RETURN,)),
     Need.MOVE: ("move blocks to their new devices", (Cause(kinds=("layout.applied",)),)),
 }
-"""For each need, what a node does about it and what brings it about."""
+"""For each kind of repair, its description and its possible causes."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -40,18 +40,21 @@ class _Run:
     needs: Counter[Need] = field(default_factory=Counter)
     groups: set[GroupId] = field(default_factory=set)
     kind: str = ""
-    """Is "repair" or "rebalance" once its beginning was told."""
+    """Empty until the start is reported, and then "repair" or "rebalance"."""
 
 
 class Repairs:
-    """A `Source`. It empties `untold`, the blocks that were healed. `waiting` counts those that are still queued."""
+    """The event `Source` for repairs. It consumes `untold`, the counts of unreported repairs.
+
+    `waiting` returns the number of blocks that are still queued.
+    """
 
     def __init__(
         self, *, node: NodeId, untold: Counter[tuple[Need, GroupId]], waiting: Callable[[], int], boot: int
     ) -> None:
         self._node, self._untold, self._waiting, self._boot = node, untold, waiting, boot
         self._run: _Run | None = None
-        self._told = 0
+        self._event_count = 0
 
     def look(self, now: float) -> None:
         for (need, group), blocks in (+self._untold).items():
@@ -70,7 +73,7 @@ class Repairs:
             need = run.needs.most_common(1)[0][0]
             run.kind = "rebalance" if need is Need.MOVE else "repair"
             words, causes = _NEEDS[need]
-            return self._event(run, "began", f"{row.name} started to {words}", node, causes)
+            return self._build_event(run, "began", f"{row.name} started to {words}", node, causes)
         if now - run.last < QUIET_SECONDS or self._waiting():
             return None
         self._run = None
@@ -80,14 +83,14 @@ class Repairs:
         done = " and ".join(f"{verb} {n:,}" for verb, n in (("repaired", blocks - moved), ("moved", moved)) if n)
         unit = "block" if (moved or blocks) == 1 else "blocks"  # agrees with the last number
         text = f"{row.name} {done} {unit} in about {format_duration(max(1.0, run.last - run.began))}"
-        return self._event(run, "ended", text, node, (Cause(about=node, kinds=(f"{run.kind}.began",)),))
+        return self._build_event(run, "ended", text, node, (Cause(about=node, kinds=(f"{run.kind}.began",)),))
 
-    def _event(self, run: _Run, what: str, text: str, node: str, causes: tuple[Cause, ...]) -> RecordEvent:
-        self._told += 1
+    def _build_event(self, run: _Run, what: str, text: str, node: str, causes: tuple[Cause, ...]) -> RecordEvent:
+        self._event_count += 1
         return RecordEvent(
             kind=f"{run.kind}.{what}",
             text=text,
             about=(node, *map(subjects.group, sorted(run.groups)[:GROUPS_MAX])),
             causes=causes,
-            key=f"repair/{self._node}/{self._boot}/{self._told}",
+            key=f"repair/{self._node}/{self._boot}/{self._event_count}",
         )

@@ -26,10 +26,10 @@ PROPOSE_SECONDS = 5.0
 
 
 class Source(Protocol):
-    """One kind of thing that a node sees. Times are monotonic seconds."""
+    """Produces one kind of event that a node observes. Times are monotonic seconds."""
 
     def look(self, now: float) -> None:
-        """Takes note of what happened since the last look."""
+        """Records what happened since the last call."""
         ...
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:
@@ -38,7 +38,7 @@ class Source(Protocol):
 
 
 class Reporter:
-    """Worker "events.report"."""
+    """The worker that polls the sources in turn and sends their events."""
 
     name = "events.report"
     quiet_seconds = UNTIL_CHANGE
@@ -67,20 +67,20 @@ class Reporter:
 
 
 class Start:
-    """A `Source` of one event. `boot` is a number that no other start of this node has."""
+    """The `Source` of the "node.started" event. `boot` uniquely identifies this start of the node."""
 
     def __init__(self, *, node: NodeId, version: str, boot: int) -> None:
         self._node, self._version, self._boot = node, version, boot
-        self._told = False
+        self._reported = False
 
     def look(self, now: float) -> None:
-        """There is nothing to wait for."""
+        """Does nothing, since the event is due at once."""
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:  # noqa: ARG002 - it is due at once
-        row = None if self._told else topology.node(self._node)
+        row = None if self._reported else topology.node(self._node)
         if row is None:
             return None
-        self._told = True
+        self._reported = True
         return RecordEvent(
             kind="node.started",
             text=f"{row.name} started dwd {self._version}",

@@ -16,12 +16,12 @@ from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.jobs.kinds import RunningJob
 
 CHECK = "check again"
-"""The first step of every kind: between the plan and the lease anything may have happened."""
+"""The first step of every failover job, since the cluster may have changed after planning."""
 
 
 class Traffic(Protocol):
     async def requests_left(self, node: NodeId) -> int | None:
-        """Returns the clients' requests in progress there, or None while it takes new ones. Raises what calls raise."""
+        """Returns the node's number of active requests, or None while it accepts new ones. Raises RPC errors."""
         ...
 
 
@@ -47,6 +47,6 @@ class LocalContext:
         return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
 
     async def withdraw(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
-        """Removes the notices of that kind which `which` picks."""
+        """Removes the absence notices of this kind that match the predicate `which`."""
         for absence in filter(which, absences(await self.fresh_topology(), kind).values()):
             await job.control(absence.withdrawal())

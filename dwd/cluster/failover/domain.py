@@ -1,4 +1,4 @@
-"""Kinds "failover.node" and "failover.zone": nodes are made ready to be switched off, or are taken back.
+"""The jobs "failover.node" and "failover.zone", which prepare nodes for shutdown or return them to service.
 
     check again                 the pre-flight once more, now that it is this job's turn
     leave the load balancers    not ready, last to stand in elections; connections end after their next answer
@@ -52,7 +52,10 @@ class Details:
 
 
 class DomainFailover:
-    """Arguments: node or zone; drain (a time) or return ("yes"); reason."""
+    """The job that fails over a node or a zone.
+
+    Its arguments are `node` or `zone`, `drain` (a duration) or `return` ("yes"), and `reason`.
+    """
 
     def __init__(self, level: Literal["node", "zone"], parts: LocalContext) -> None:
         self.name = f"failover.{level}"
@@ -84,31 +87,31 @@ class DomainFailover:
         details = Details(
             subject=subject, nodes=tuple(row.node for row in going), drain_seconds=drain_seconds, forced=force
         )
-        found = await self._preflight(details)
-        if objection := _objection(found, details):
-            hint = "see `dwctl topology tree`" + ("" if found.blockers else "; pass --force to override")
+        checks = await self._run_preflight(details)
+        if objection := _find_objection(checks, details):
+            hint = "see `dwctl topology tree`" + ("" if checks.blockers else "; pass --force to override")
             raise SafetyRefused("failover.unsafe", objection, hint=hint)
         return JobPlan(
             steps=(CHECK, LEAVE, HAND_OVER, STOP),
             lines=(
-                f"{_named(going)}: transfer all leaderships, then stop serving clients after {drain_seconds} s",
-                *found.proofs,
+                f"{_join_names(going)}: transfer all leaderships, then stop serving clients after {drain_seconds} s",
+                *checks.proofs,
             ),
-            estimates=found.estimates,
-            warnings=(*found.warnings, *(("forced: some safety checks failed",) if found.refusals else ())),
+            estimates=checks.estimates,
+            warnings=(*checks.warnings, *(("forced: some safety checks failed",) if checks.refusals else ())),
             details=to_json(details),
         )
 
     def _plan_return(self, subject: str, rows: Sequence[NodeRow], *, force: bool) -> JobPlan:
         if not rows:
             raise Conflict("failover.not_away", f"{subject} is not failed over", hint="see `dwctl failover history`")
-        down = _named([row for row in rows if row.liveness is Liveness.DOWN])
+        down = _join_names([row for row in rows if row.liveness is Liveness.DOWN])
         if down and not force:
             hint = "start it first, or pass --force to treat it as a failed node"
             raise SafetyRefused("failover.still_down", f"still down: {down}", hint=hint)
         return JobPlan(
             steps=(CHECK, OPEN, HAND_BACK),
-            lines=(f"{_named(rows)}: resume serving clients and leading groups",),
+            lines=(f"{_join_names(rows)}: resume serving clients and leading groups",),
             warnings=(f"forced: autopilot may remove nodes that stay down: {down}",) if down else (),
             details=to_json(Details(subject=subject, nodes=tuple(row.node for row in rows), returning=True)),
         )
@@ -135,16 +138,16 @@ class DomainFailover:
             job.conclude(f"{details.subject} is serving again; {await self._parts.history.end(job, DONE)}")
             return
         await self._parts.handing.away(job, frozenset(details.nodes))
-        if objection := _objection(await self._preflight(details), details):
+        if objection := _find_objection(await self._run_preflight(details), details):
             raise Unavailable("failover.unsafe", f"do not shut it down yet: {objection}")
         if self._level == "zone":
             await self._require_all_away(job.arguments["zone"])
-        busy = await self._busy(details)
+        busy = await self._list_busy_nodes(details)
         cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
         job.conclude(f"{details.subject} can be shut down; {await self._parts.history.end(job, DONE)}{cut}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """A return that was begun stays as it is: serving is the safe state."""
+        """Undoes this job's failover. A failback is not undone, because serving is the safe state."""
         await self._parts.withdraw(job, FAILOVER, lambda absence: absence.notice.job == job.id)
         await self._parts.history.end(job, CANCELLED)
 
@@ -154,17 +157,17 @@ class DomainFailover:
         if any((node in away) != details.returning for node in details.nodes):
             change = f"{details.subject} was {'failed back' if details.returning else 'failed over'} by another job"
         else:
-            change = "" if details.returning else _objection(await self._preflight(details), details)
+            change = "" if details.returning else _find_objection(await self._run_preflight(details), details)
         if change:
             raise Conflict(PLAN_CHANGED, f"the plan is out of date: {change}", hint="review the plan again")
         manner = "return" if details.returning else self._level
         await self._parts.history.begin(job, row, manner=manner, subject=details.subject)
 
     async def _require_all_away(self, zone: str) -> None:
-        """The pre-flight has counted on a node that joined the zone since the plan."""
+        """Raises Conflict if a node joined the zone after planning, since the safety checks counted on it."""
         topology = await self._parts.fresh_topology()
         if new := [row for row in zone_named(topology, zone) if row.node not in absences(topology, FAILOVER)]:
-            message = f"do not shut it down yet: {_named(new)} joined zone {zone} during the failover"
+            message = f"do not shut it down yet: {_join_names(new)} joined zone {zone} during the failover"
             raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
 
     async def _announce(self, job: RunningJob, details: Details, *, closed: bool) -> None:
@@ -179,11 +182,11 @@ class DomainFailover:
             await self._announce(job, details, closed=True)
             await job.report(cursor=b"closed")
         until = self._survey.clock.monotonic() + FINISH_SECONDS
-        while (busy := await self._busy(details)) and self._survey.clock.monotonic() < until:
+        while (busy := await self._list_busy_nodes(details)) and self._survey.clock.monotonic() < until:
             await job.report(blocker=f"requests in progress on {first_few(busy, NAMED_MAX)}")
             await job.wait(POLL_SECONDS)
 
-    async def _busy(self, details: Details) -> list[str]:
+    async def _list_busy_nodes(self, details: Details) -> list[str]:
         """Returns the nodes that are up and have not said that their last client is gone."""
         going = frozenset(details.nodes)
         rows = (row for row in self._survey.meta.view.topology().nodes if row.node in going)
@@ -191,15 +194,15 @@ class DomainFailover:
         active = await fan_out(up, self._parts.traffic.requests_left, at_once=ASKED_AT_ONCE)
         return sorted(name for node, name in up.items() if active.get(node) != 0)
 
-    async def _preflight(self, details: Details) -> Preflight:
+    async def _run_preflight(self, details: Details) -> Preflight:
         picture = await self._parts.assessor.picture()
         return await self._survey.aside(partial(preflight, picture, frozenset(details.nodes), self._survey.policies()))
 
 
-def _objection(found: Preflight, details: Details) -> str:
-    against = found.blockers or (() if details.forced else found.refusals)
-    return f"if {details.subject} were shut down, {'; '.join(against)}" if against else ""
+def _find_objection(checks: Preflight, details: Details) -> str:
+    reasons = checks.blockers or (() if details.forced else checks.refusals)
+    return f"if {details.subject} were shut down, {'; '.join(reasons)}" if reasons else ""
 
 
-def _named(rows: Sequence[NodeRow]) -> str:
+def _join_names(rows: Sequence[NodeRow]) -> str:
     return first_few(sorted(row.name for row in rows), NAMED_MAX)

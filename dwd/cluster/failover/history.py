@@ -1,4 +1,4 @@
-"""The records of failovers inside this region, and the rule that they take turns.
+"""Records the failovers inside this region, and ensures that only one runs at a time.
 
 Invariant: of two failovers that were started at once, the one with the higher id ends before it changes anything. Ids
 are indexes in the control log, so both agree on which that is.
@@ -56,25 +56,25 @@ class Entry:
 
 
 class History:
-    """Its calls raise what proposing and asking raise."""
+    """Stores failover records in the control group. Methods raise the errors of its reads and proposals."""
 
     def __init__(self, meta: JobMeta, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._records = Records("failover.local", Entry, meta=meta, clock=clock)
 
     def require_none_running(self, kind: str, arguments: Mapping[str, str]) -> None:
-        """Raises Conflict while another failover is under way. The same one, asked for again, is no other."""
+        """Raises Conflict while another failover is running. A repeated request for the same one is allowed."""
         for row in self._meta.view.live_jobs():
             if row.kind.startswith(FAILOVER_JOBS) and (row.kind, row.arguments) != (kind, arguments_of(arguments)):
-                raise Conflict("failover.under_way", _under_way(row), hint=_watch(row))
+                raise Conflict("failover.under_way", _describe_running(row), hint=_format_watch_hint(row))
 
     async def take_turn(self, job: RunningJob) -> JobRow:
         """Returns the job's own row, and brings the local control state up to date. Raises Conflict."""
-        await self._meta.refresh_view(deadline=self._soon())
-        live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._soon())).jobs
+        await self._meta.refresh_view(deadline=self._make_deadline())
+        live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._make_deadline())).jobs
         for row in live:
             if row.kind.startswith(FAILOVER_JOBS) and row.job < job.id:
-                raise Conflict(PLAN_CHANGED, _under_way(row), hint=_watch(row))
+                raise Conflict(PLAN_CHANGED, _describe_running(row), hint=_format_watch_hint(row))
         for row in live:
             if row.job == job.id:
                 return row
@@ -94,7 +94,7 @@ class History:
 
     async def add(self, job: RunningJob, handed: Sequence[tuple[str, float]]) -> None:
         """Adds handovers, each with the node that took over and the seconds that it took."""
-        entry = await self._entry(job)
+        entry = await self._read_entry(job)
         if entry is not None and handed:
             more = replace(
                 entry,
@@ -105,41 +105,43 @@ class History:
             await self._records.put(numbered(job.id), more, fence=job.fence)
 
     async def has_moved(self, job: RunningJob) -> bool:
-        entry = await self._entry(job)
+        entry = await self._read_entry(job)
         return entry is not None and entry.groups > 0
 
     async def end(self, job: RunningJob, outcome: str) -> str:
-        """Returns what was measured, in words. A job that was cancelled before it began has no record."""
-        entry = await self._entry(job)
+        """Records the outcome and returns a summary, which is empty if the job was canceled before it began."""
+        entry = await self._read_entry(job)
         if entry is None:
             return ""
         await self._records.put(numbered(job.id), replace(entry, outcome=outcome), fence=job.fence)
         return entry.measured()
 
     async def entries(self) -> list[Entry]:
-        """Returns all, the oldest first. A job that fails writes nothing more, so its row is asked."""
-        found = []
-        async for kept in self._records.each():
-            entry = kept.value
+        """Returns all failovers, oldest first. A failed job records no outcome, so that is read from its job row."""
+        entries = []
+        async for record in self._records.each():
+            entry = record.value
             if entry.outcome == RUNNING:
-                row = (await self._meta.read(GetJob(job=JobId(entry.job)), deadline=self._soon())).job
+                row = (await self._meta.read(GetJob(job=JobId(entry.job)), deadline=self._make_deadline())).job
                 if row is None or row.over:
                     entry = replace(entry, outcome=row.state.name.lower() if row else FAILED)
-            found.append(entry)
-        return found
+            entries.append(entry)
+        return entries
 
-    async def _entry(self, job: RunningJob) -> Entry | None:
-        kept = await self._records.find(numbered(job.id))
-        return kept.value if kept else None
+    async def _read_entry(self, job: RunningJob) -> Entry | None:
+        record = await self._records.find(numbered(job.id))
+        return record.value if record else None
 
-    def _soon(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + READ_SECONDS
 
 
-def _under_way(row: JobRow) -> str:
-    told = ", ".join(f"{one.name} {one.value}" for one in row.arguments if one.name in {"group", "node", "zone"})
-    return f"{row.asked_by} has already started {row.kind} ({told}): job {job_name(row.job)}"
+def _describe_running(row: JobRow) -> str:
+    target = ", ".join(
+        f"{argument.name} {argument.value}" for argument in row.arguments if argument.name in {"group", "node", "zone"}
+    )
+    return f"{row.asked_by} has already started {row.kind} ({target}): job {job_name(row.job)}"
 
 
-def _watch(row: JobRow) -> str:
+def _format_watch_hint(row: JobRow) -> str:
     return f"run `dwctl job watch {job_name(row.job)}` to wait for it, then review the plan again"

@@ -1,4 +1,4 @@
-"""Kind "failover.leader": one group gets another leader, or a node hands over all that it leads.
+"""The job "failover.leader", which transfers the leadership of one group, or of all groups that a node leads.
 
 The node goes on serving. After handing over everything it is given nothing for RELIEF_SECONDS, because the balancer
 would otherwise undo the failover at once.
@@ -31,7 +31,7 @@ _SEE = "run `dwctl raft status` to list the groups and their voters"
 
 @frozen
 class Details:
-    """Without a `group`, `source` hands over all it leads, and there is no one `target`."""
+    """The details of a plan. Without a `group`, `source` transfers all its leaderships and `target` is unused."""
 
     subject: str
     source: int
@@ -40,7 +40,10 @@ class Details:
 
 
 class LeaderFailover:
-    """Arguments: group (a number, or "control") and optionally to; or node; and reason."""
+    """The job that transfers leadership.
+
+    It takes `reason`, and either `node`, or `group` (a number or "control") with an optional `to`.
+    """
 
     name = "failover.leader"
 
@@ -59,13 +62,13 @@ class LeaderFailover:
         groups = await self._survey.settled_groups()
         if "node" in arguments:
             return self._plan_all(groups, arguments["node"])
-        return self._plan_one(groups, _find(groups, arguments["group"]), arguments.get("to", ""))
+        return self._plan_one(groups, _find_group(groups, arguments["group"]), arguments.get("to", ""))
 
     def _plan_one(self, groups: Sequence[GroupFacts], group: GroupFacts, to: str) -> JobPlan:
         topology, takers = self._survey.meta.view.topology(), self._parts.handing.takers()
         if not group.leader:
             raise Unavailable("raft.no_leader", f"{group.name} has no leader", hint=_SEE)
-        led = Counter(one.leader for one in groups)
+        led = Counter(facts.leader for facts in groups)
         willing = self._parts.handing.willing()
         best = min(
             best_successors(group, takers), key=lambda node: (node not in willing, led[node], node), default=None
@@ -110,7 +113,7 @@ class LeaderFailover:
         source = NodeId(details.source)
         if job.step_name == CHECK:
             row = await parts.history.take_turn(job)
-            if details.group is not None and await self._leader(details.group) != source:
+            if details.group is not None and await self._find_leader(details.group) != source:
                 name = group_name(GroupId(details.group))
                 raise Conflict(PLAN_CHANGED, f"the leader of {name} has already changed", hint=_SEE)
             await parts.history.begin(job, row, manner="leader", subject=details.subject)
@@ -119,8 +122,10 @@ class LeaderFailover:
             await parts.handing.away(job, {source})
         else:
             move = Move(group=GroupId(details.group), source=source, target=NodeId(details.target))
-            await parts.handing.attempt(job, lambda groups: [move] if _leader(groups, move.group) == source else [])
-            if await self._leader(move.group) == source and not await parts.history.has_moved(job):
+            await parts.handing.attempt(
+                job, lambda groups: [move] if _find_leader(groups, move.group) == source else []
+            )
+            if await self._find_leader(move.group) == source and not await parts.history.has_moved(job):
                 raise DwError(
                     "failover.not_taken_over", f"no other voter took over {group_name(move.group)}", hint=_SEE
                 )
@@ -130,27 +135,27 @@ class LeaderFailover:
         if details.group is None:
             await self._parts.handing.away(job, {NodeId(details.source)})
             now = f"{details.subject} leads no groups"
-        elif leader := await self._leader(details.group):
+        elif leader := await self._find_leader(details.group):
             now = f"{node_name(self._survey.meta.view.topology(), leader)} leads {group_name(GroupId(details.group))}"
         else:
             raise Unavailable("raft.no_leader", f"{group_name(GroupId(details.group))} has no leader")
         job.conclude(f"{now}; {await self._parts.history.end(job, DONE)}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """What was handed over stays where it is, and the balancer may use the node again."""
+        """Lets the balancer use the node again. Completed transfers are not undone."""
         await self._parts.withdraw(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
         await self._parts.history.end(job, CANCELLED)
 
-    async def _leader(self, group: int) -> NodeId:
-        return _leader(await self._survey.fleet.groups(), group)
+    async def _find_leader(self, group: int) -> NodeId:
+        return _find_leader(await self._survey.fleet.groups(), group)
 
 
-def _leader(groups: Sequence[GroupFacts], group: int) -> NodeId:
-    """Raises NotFound for a group that is no more."""
-    return _find(groups, str(group)).leader
+def _find_leader(groups: Sequence[GroupFacts], group: int) -> NodeId:
+    """Returns the group's leader. Raises NotFound if the group no longer exists."""
+    return _find_group(groups, str(group)).leader
 
 
-def _find(groups: Sequence[GroupFacts], wanted: str) -> GroupFacts:
+def _find_group(groups: Sequence[GroupFacts], wanted: str) -> GroupFacts:
     number = CONTROL_GROUP if wanted == "control" else parse_number(wanted)
     for group in groups:
         if group.group == number:

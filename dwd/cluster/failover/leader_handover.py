@@ -33,14 +33,14 @@ AT_ONCE = 8
 HAND_OVER_SECONDS = 5.0
 POLL_SECONDS = 1.0
 TRIES_MAX = 5
-"""After so many rounds in a row without a success, what is not essential is left to the balancer."""
+"""After this many consecutive failed rounds, optional transfers are left to the balancer."""
 _NO_BUCKET = "-"
 
 _log = structlog.get_logger("dwd.failover")
 
 
 class LeaderHandover:
-    """Every method may be called again by another runner."""
+    """Transfers Raft leaderships. Every method is safe to repeat, also on another node."""
 
     def __init__(self, survey: Survey, leaderships: Leaderships, history: History) -> None:
         self._survey, self._leaderships, self._history = survey, leaderships, history
@@ -54,7 +54,7 @@ class LeaderHandover:
         return self.takers() - not_leading(self._meta.view.topology(), self._clock.unix_ms())
 
     async def away(self, job: RunningJob, going: Collection[NodeId]) -> None:
-        """Returns once the nodes lead nothing. Until then the job shows what they still lead."""
+        """Transfers all leaderships away from the nodes, and reports the remaining ones until none is left."""
         while True:
             groups = await self._survey.fleet.groups()
             left = [group.name for group in groups if group.leader in going]
@@ -66,7 +66,7 @@ class LeaderHandover:
                 await job.wait(POLL_SECONDS)
 
     async def back(self, job: RunningJob, coming: Collection[NodeId]) -> None:
-        """Gives the nodes their share, as far as they take it."""
+        """Tries to give the returning nodes their share of leaderships."""
         await self.attempt(job, lambda groups: moves_back(groups, coming, self.willing().union(coming)))
 
     async def attempt(self, job: RunningJob, moves_of: Callable[[Sequence[GroupFacts]], Sequence[Move]]) -> None:
@@ -102,7 +102,7 @@ class LeaderHandover:
         return [move.group for move in took]
 
     async def _hand_over(self, move: Move) -> float:
-        """Returns the seconds of the interruption."""
+        """Transfers one leadership, and returns how many seconds the group was interrupted."""
         began = self._clock.monotonic()
         await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)
         deadline = self._clock.monotonic() + HAND_OVER_SECONDS

@@ -30,13 +30,13 @@ from dwd.meta.jobs.store import JobStore
 from dwd.runtime.worker import Progress
 
 VERSION = 15
-"""Below this control version, some node may know neither reports nor the jobs."""
+"""The first control group version in which all nodes support shard reports and jobs."""
 NOTABLE_SHARE = 0.1
-"""Leaders are spread by the load of those shards that have this share of the limit."""
+"""A shard's load affects leader balancing once it reaches this share of the limit."""
 
 
 class BalancerWorker:
-    """Worker "shards.steering". It is woken when the control state changes."""
+    """The worker that starts automatic shard jobs. It is woken when the control state changes."""
 
     name = "shards.steering"
 
@@ -44,7 +44,7 @@ class BalancerWorker:
         self, *, meta: MetaClient, survey: ShardSurvey, store: BalancerStore, jobs: JobStore, clock: Clock
     ) -> None:
         self._meta, self._survey, self._store, self._jobs, self._clock = meta, survey, store, jobs, clock
-        self._looked = clock.monotonic()
+        self._last_poll = clock.monotonic()
         self._balancer: ShardBalancer | None = None
         self._budget: tuple[ChangeBudget, int] | None = None
 
@@ -52,15 +52,15 @@ class BalancerWorker:
     def idle_seconds(self) -> float:
         topology = self._meta.view.topology_or_none()
         length = WINDOW.of(topology) if topology else WINDOW.default
-        return max(SHORTEST_REST_SECONDS, self._looked + length - self._clock.monotonic())
+        return max(SHORTEST_REST_SECONDS, self._last_poll + length - self._clock.monotonic())
 
     @property
     def watches(self) -> Mapping[GroupId, Watch]:
-        """It is empty unless this node has led the control group for a window."""
+        """The load history of each shard. Empty until this node has led the control group for a window."""
         return self._balancer.watches if self._balancer else {}
 
     def notable_loads(self) -> dict[GroupId, float]:
-        """Returns the operations a second of the shards for which it matters who leads them."""
+        """Returns the operations per second of the shards that are busy enough to affect leader balancing."""
         least = NOTABLE_SHARE * rules_of(self._meta.view.topology()).operations_limit
         loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())
         return {group: load for group, load in loads if load >= least}
@@ -70,18 +70,18 @@ class BalancerWorker:
         leads = self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION
         if not leads:
             self._balancer = self._budget = None
-        if now - self._looked >= WINDOW.of(self._meta.view.topology()):
-            self._looked = now
+        if now - self._last_poll >= WINDOW.of(self._meta.view.topology()):
+            self._last_poll = now
             if leads:
-                await self._steer()
+                await self._balance()
         return Progress.IDLE
 
-    async def _steer(self) -> None:
+    async def _balance(self) -> None:
         shards = await self._survey.shards()
         balancer = self._balancer = self._balancer or ShardBalancer(await self._store.seasons())
         ledger, revision = self._budget = self._budget or await self._store.ledger()
         topology, live = self._meta.view.topology(), shard_jobs(self._meta.view)
-        seen = Situation(
+        state = Situation(
             now_ms=self._clock.unix_ms(),
             topology=topology,
             rules=rules_of(topology),
@@ -91,10 +91,10 @@ class BalancerWorker:
             concerned=jobs_by_shard(self._meta.view),
             backup=backup_under_way(self._meta.view),
         )
-        balancer.observe(seen)
-        keys = {shard.group: await self._survey.keys(shard) for shard in balancer.keys_wanted(seen)}
-        for decision in balancer.decide(seen, keys):
-            row = _row(decision, seen) if decision.held else await self._start(decision, seen, revision)
+        balancer.observe(state)
+        keys = {shard.group: await self._survey.keys(shard) for shard in balancer.keys_wanted(state)}
+        for decision in balancer.decide(state, keys):
+            row = _build_row(decision, state) if decision.held else await self._start(decision, state, revision)
             watch = balancer.watches[decision.shard]
             refusal = row.considered[-1] if row.held == Hold.REFUSED else ""
             if not refusal or refusal != watch.refusal:
@@ -113,7 +113,7 @@ class BalancerWorker:
             plan, _ = await self._jobs.plan(kind, arguments, force=False)  # what is refused costs no budget
             decision = decision.warned(plan.warnings)
             if decision.held:
-                return _row(decision, seen)
+                return _build_row(decision, seen)
             self._budget = None
             charged = seen.ledger.charged(decision.keys, seen.now_ms, begins_gap=decision.keeps_gap)
             await self._store.charge(charged, revision)
@@ -123,14 +123,14 @@ class BalancerWorker:
                 kind, arguments, agreed="", force=False, asked_by=self.name, deadline=deadline
             )
         except DwError as error:
-            return _row(decision.noting(error.message, Hold.REFUSED), seen)
-        return replace(_row(decision, seen), job=job_name(job))
+            return _build_row(decision.noting(error.message, Hold.REFUSED), seen)
+        return replace(_build_row(decision, seen), job=job_name(job))
 
 
-def _row(decision: Decision, seen: Situation) -> DecisionRow:
+def _build_row(decision: Decision, state: Situation) -> DecisionRow:
     return DecisionRow(
-        unix_ms=seen.now_ms,
-        mode=seen.rules.mode,
+        unix_ms=state.now_ms,
+        mode=state.rules.mode,
         shard=decision.shard,
         action=decision.action,
         seen=decision.seen,

@@ -26,18 +26,18 @@ def backup_under_way(view: JobView) -> str:
 
 def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
     """Returns the oldest live job that concerns each shard. Those of a merge or split include its new shards."""
-    found: dict[GroupId, JobRow] = {}
+    jobs: dict[GroupId, JobRow] = {}
     shard_map = view.topology().shard_map
-    groups = [one.group for one in shard_map.ranges]
+    groups = [entry.group for entry in shard_map.ranges]
     for job in shard_jobs(view):
-        named = next((parse_number(one.value) for one in job.arguments if one.name == "shard"), None)
-        for child in (child for one in shard_map.reshardings if one.job == job.job for child in one.children):
-            found.setdefault(child.group, job)
+        named = next((parse_number(entry.value) for entry in job.arguments if entry.name == "shard"), None)
+        for child in (child for entry in shard_map.reshardings if entry.job == job.job for child in entry.children):
+            jobs.setdefault(child.group, job)
         if named is not None and named in groups:
-            at = groups.index(GroupId(named))
-            for group in groups[at : at + (2 if job.kind == Action.MERGE.job_kind else 1)]:
-                found.setdefault(group, job)
-    return found
+            index = groups.index(GroupId(named))
+            for group in groups[index : index + (2 if job.kind == Action.MERGE.job_kind else 1)]:
+                jobs.setdefault(group, job)
+    return jobs
 
 
 def job_on(view: JobView, group: GroupId) -> JobRow | None:
@@ -46,14 +46,14 @@ def job_on(view: JobView, group: GroupId) -> JobRow | None:
 
 
 def require_first(view: JobView, job: JobId, group: GroupId) -> None:
-    """Two jobs may have been planned at once, and the older one goes on. Raises Conflict for the other."""
+    """Raises Conflict if an older job works on the shard. Two jobs may have been planned concurrently."""
     first = job_on(view, group)
     if first is not None and first.job < job:
         raise in_the_way(first, group)
 
 
 def in_the_way(job: JobRow, group: GroupId) -> Conflict:
-    """Returns the error for whoever finds that job at work on a shard."""
+    """Builds the error that says that the shard is busy with this job."""
     name = job_name(job.job)
     hint = f"wait for it with `dwctl job watch {name}`, or cancel it"
     return Conflict("shard.busy", f"{job.kind} is in progress on shard {group}: job {name}", hint=hint)

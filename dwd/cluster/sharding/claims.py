@@ -24,7 +24,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 
 class ClaimsWorker:
-    """Worker "shards.claims", for the shards led here."""
+    """The worker that releases unused block claims of the shards that this node leads."""
 
     name = "shards.claims"
     idle_seconds = 5.0
@@ -32,36 +32,36 @@ class ClaimsWorker:
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._after: dict[GroupId, BlockId] = {}
-        self._none = IdleGroups()
+        self._idle_groups = IdleGroups()
 
     @property
     def quiet_seconds(self) -> float:
         if not self._meta.view.topology().shard_map.last_group:
             return UNTIL_CHANGE
         led = filter(self._meta.leads, self._meta.shards())
-        return self._none.seconds_left(led, self._meta.position, self._clock.monotonic())
+        return self._idle_groups.seconds_left(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
         if not self._meta.view.topology().shard_map.last_group:  # no shard was ever split
             return Progress.IDLE
         led = [group for group in self._meta.shards() if self._meta.leads(group)]
-        self._none.keep(led)
+        self._idle_groups.keep(led)
         self._after = {group: after for group, after in self._after.items() if group in led}
         for group in led:
-            if not self._none.holds(group, self._meta.position(group), self._clock.monotonic()):
+            if not self._idle_groups.holds(group, self._meta.position(group), self._clock.monotonic()):
                 await self._page(group)
         return Progress.BUSY if self._after else Progress.IDLE
 
     async def _page(self, group: GroupId) -> None:
         position, after = self._meta.position(group), self._after.pop(group, FROM_THE_START)
         unused = (
-            await self._meta.read_group(group, commands.ListUnusedNames(after=after), deadline=self._soon())
+            await self._meta.read_group(group, commands.ListUnusedNames(after=after), deadline=self._make_deadline())
         ).names
         if not unused and after == FROM_THE_START:
-            self._none.note(group, position)
+            self._idle_groups.note(group, position)
         by_bucket: defaultdict[str, list[commands.ForeignName]] = defaultdict(list)
-        for one in unused:
-            by_bucket[one.bucket].append(one)
+        for foreign in unused:
+            by_bucket[foreign.bucket].append(foreign)
         for bucket, names in by_bucket.items():
             try:
                 await self._end_claims(bucket, names)
@@ -69,21 +69,21 @@ class ClaimsWorker:
                 if error.code != TRIMMING:
                     raise
                 return
-            forget = commands.ForgetNames(names=tuple(one.name for one in names))
-            await self._meta.shard(group, forget, deadline=self._soon())
+            forget = commands.ForgetNames(names=tuple(foreign.name for foreign in names))
+            await self._meta.shard(group, forget, deadline=self._make_deadline())
         if len(unused) == commands.NAMES_MAX:
             self._after[group] = unused[-1].name
 
     async def _end_claims(self, bucket: str, unused: Sequence[commands.ForeignName]) -> None:
         holders = self._meta.holders(bucket)
-        owners = {one.name: self._meta.view.group_of(bucket, one.key) for one in unused}
+        owners = {foreign.name: self._meta.view.group_of(bucket, foreign.key) for foreign in unused}
         query = commands.FindUsedNames(names=tuple(owners))
         for holder in holders:
-            for used in (await self._meta.read_group(holder, query, deadline=self._soon())).names:
+            for used in (await self._meta.read_group(holder, query, deadline=self._make_deadline())).names:
                 owners.pop(used.name, None)
         for owner in sorted(set(owners.values())):
             names = tuple(name for name, group in owners.items() if group == owner)
-            await self._meta.shard(owner, commands.EndClaims(names=names), deadline=self._soon())
+            await self._meta.shard(owner, commands.EndClaims(names=names), deadline=self._make_deadline())
 
-    def _soon(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -20,7 +20,7 @@ SHORTEST_REST_SECONDS = 0.05
 
 
 class Gauges:
-    """Worker "shards.load", which closes the windows. It is woken when the control state changes."""
+    """The worker that measures the load of local replicas per window. Control state changes wake it."""
 
     name = "shards.load"
 
@@ -52,11 +52,11 @@ class Gauges:
         for group, windows in list(self._windows.items()):
             if groups and group not in groups:
                 continue
-            leads = await self._leadership(group)
+            leads = await self._read_leadership(group)
             now, writes = self._clock.monotonic(), leads is not None
             load = windows.load(now, length, with_writes=writes)
-            told = windows.keys(now, with_writes=writes) if keys else None
-            reports.append(Report(group=group, node=self._node, load=load, leads=leads, keys=told))
+            key_load = windows.keys(now, with_writes=writes) if keys else None
+            reports.append(Report(group=group, node=self._node, load=load, leads=leads, keys=key_load))
         return reports
 
     def _collect(self) -> None:
@@ -68,7 +68,7 @@ class Gauges:
         self._windows = {group: before.get(group) or Windows(now) for group in here}
         self._counts = {group: known for group, known in self._counts.items() if group in self._windows}
 
-    async def _leadership(self, group: GroupId) -> Leadership | None:
+    async def _read_leadership(self, group: GroupId) -> Leadership | None:
         """Returns None unless this replica leads and can be read. Its database is read only after it has changed."""
         if not self._host.leads(group):
             return None

@@ -31,7 +31,7 @@ class MergeKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         steps, topology = self._steps, await self._steps.topology()
         left, start, cut = shard_named(arguments, topology.shard_map)
-        right = next((one.group for one in topology.shard_map.ranges if one.start == cut), None)
+        right = next((shard.group for shard in topology.shard_map.ranges if shard.start == cut), None)
         if right is None or (span := topology.shard_map.span_of(right)) is None:
             hint = "specify the left one of two adjacent shards; see `dwctl shard list`"
             raise InvalidArgument(
@@ -44,8 +44,8 @@ class MergeKind:
         if steps.meta.view.has_records(UNFINISHED_RESTORES):
             message = "a restore is unfinished, and a merge would lose track of objects deleted since it started"
             raise Conflict(SHARD_BUSY, message, hint="start that restore again, or wait a week")
-        counts = [await steps.meta.read_group(one, GetCounts(), deadline=steps.soon()) for one in (left, right)]
-        objects, blocks = sum(one.objects for one in counts), sum(one.blocks for one in counts)
+        counts = [await steps.meta.read_group(shard, GetCounts(), deadline=steps.soon()) for shard in (left, right)]
+        objects, blocks = sum(shard.objects for shard in counts), sum(shard.blocks for shard in counts)
         large = objects > MERGED_OBJECTS_MAX or blocks > BLOCKS_MAX
         if large and not force:
             raise SafetyRefused(
@@ -75,4 +75,4 @@ class MergeKind:
         job.conclude(f"Shards {left} and {right} were merged into {' and '.join(map(str, children))}.")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves it to `Resharder`, which calls the merge off unless a shard has closed, and else finishes it."""
+        """Does nothing. `Resharder` aborts the merge, or finishes it if a shard has already closed."""

@@ -48,7 +48,7 @@ POLL_SECONDS = 0.5
 
 @frozen
 class Details:
-    """`before`, `during` and `after` are the shard's pins as settings hold them; an empty one is no pin."""
+    """The details of a move. `before`, `during` and `after` are the shard's encoded pins, or empty for no pin."""
 
     group: GroupId
     source: NodeId
@@ -68,7 +68,7 @@ _REACHED: Mapping[str, tuple[str, Callable[[ShardFacts, Details], bool]]] = {
 
 
 class MoveKind:
-    """Arguments: `shard`, `from`, and `to` unless the cluster is to choose the node."""
+    """The job that moves a replica. It takes `shard`, `from` and `to`. Without `to`, it chooses the target."""
 
     name = Action.MOVE.job_kind
 
@@ -90,13 +90,15 @@ class MoveKind:
                 return live.plan
             raise in_the_way(live, group)
         shards = await self._survey.shards()
-        shard = next((one for one in shards if one.group == group and one.leader), None)
+        shard = next((facts for facts in shards if facts.group == group and facts.leader), None)
         if shard is None:
             raise _leaderless(group)
         source = node_named(topology, arguments["from"]).node
         named = arguments.get("to")
         target = node_named(topology, named).node if named else best_target(topology, shards, shard, source)
-        return _planned(topology, shard, source, _fit_target(topology, shard, source, target, force=force), force=force)
+        return _build_plan(
+            topology, shard, source, _check_target(topology, shard, source, target, force=force), force=force
+        )
 
     async def run(self, job: RunningJob) -> None:
         move = from_json(Details, job.plan.details)
@@ -112,7 +114,9 @@ class MoveKind:
         shard, topology = await self._look(move), self._meta.view.topology()
         source, target = node_name(topology, move.source), node_name(topology, move.target)
         if move.target not in shard.voters or move.source in shard.voters:
-            raise Conflict("shard.move_undone", f"{target} is no longer a voter of the shard", hint=_see(move.group))
+            raise Conflict(
+                "shard.move_undone", f"{target} is no longer a voter of the shard", hint=_format_hint(move.group)
+            )
         job.conclude(f"shard {move.group} has moved from {source} to {target}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -120,13 +124,13 @@ class MoveKind:
         await _repin(job, move, move.before)
 
     async def _pin(self, job: RunningJob, move: Details) -> None:
-        """The children of a shard would inherit the pin, and nobody would take it from them."""
+        """Pins the new members. Refuses during a split or merge, as the new shards would inherit the pin forever."""
         setting = pins.setting_of(move.group)
         if (await self._topology()).setting(setting) == move.during:
             return
         require_first(self._meta.view, job.id, move.group)
         _require_no_resharding(await self._topology(), move.group)
-        if _nodes(await self._look(move)) != move.members:
+        if _list_members(await self._look(move)) != move.members:
             raise _overruled(move.group)
         _ = await job.control(SetSetting(name=setting, value=move.during, expected=move.before))
 
@@ -137,8 +141,8 @@ class MoveKind:
                 shard = await self._look(move)
                 if reached(shard, move):
                     return
-                if _trouble(self._meta.view.topology(), shard, move):  # this node's copy may be behind
-                    await self._confirm_trouble(shard, move)
+                if _find_conflict(self._meta.view.topology(), shard, move):  # this node's copy may be behind
+                    await self._confirm_conflict(shard, move)
             except (Conflict, NotFound):
                 await _repin(job, move, move.before)
                 raise
@@ -146,8 +150,8 @@ class MoveKind:
             await job.report(blocker=words.format(source=source, target=target))
             await job.wait(POLL_SECONDS)
 
-    async def _confirm_trouble(self, shard: ShardFacts, move: Details) -> None:
-        if trouble := _trouble(await self._topology(), shard, move):
+    async def _confirm_conflict(self, shard: ShardFacts, move: Details) -> None:
+        if trouble := _find_conflict(await self._topology(), shard, move):
             raise trouble
 
     async def _look(self, move: Details) -> ShardFacts:
@@ -162,11 +166,13 @@ class MoveKind:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + CALL_SECONDS)
 
 
-def _fit_target(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId | None, *, force: bool) -> NodeId:
-    """Raises NotFound, InvalidArgument, SafetyRefused."""
+def _check_target(
+    topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId | None, *, force: bool
+) -> NodeId:
+    """Validates the source and target, and returns the target. Raises NotFound, InvalidArgument or SafetyRefused."""
     name, group = node_name(topology, source), shard.group
     if source not in shard.voters:
-        raise NotFound("shard.no_voter", f"{name} is not a voter of shard {group}", hint=_see(group))
+        raise NotFound("shard.no_voter", f"{name} is not a voter of shard {group}", hint=_format_hint(group))
     if shard.voters == (source,) and (target is None or not force):
         message = f"{name} is the last voter of shard {group}, which would stop if either node failed during the move"
         hint = "add nodes first" + ("" if target is None else ", or pass --force")
@@ -177,14 +183,16 @@ def _fit_target(topology: Topology, shard: ShardFacts, source: NodeId, target: N
         )
     name = node_name(topology, target)
     if target in shard.voters:
-        raise InvalidArgument("shard.target_votes", f"{name} is already a voter of shard {group}", hint=_see(group))
-    if not _takes(topology, target):
+        raise InvalidArgument(
+            "shard.target_votes", f"{name} is already a voter of shard {group}", hint=_format_hint(group)
+        )
+    if not _accepts_replicas(topology, target):
         raise SafetyRefused("shard.bad_target", f"{name} is down, drained or failed over", hint="see `dwctl node list`")
     return target
 
 
-def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId, *, force: bool) -> JobPlan:
-    """Raises SafetyRefused, and Conflict while the members are changing."""
+def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId, *, force: bool) -> JobPlan:
+    """Builds the plan of a move. Raises SafetyRefused, or Conflict while the members are changing."""
     group, present, pinned = shard.group, pins.as_it_is(shard.group, shard.members), pin_of(topology, shard.group)
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
     _require_no_resharding(topology, group)
@@ -192,11 +200,11 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
         hint = f"wait until `dwctl raft status {group}` shows no pending changes"
         raise Conflict("shard.members_changing", f"the members of shard {group} are changing", hint=hint)
     roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
-    wish = pins.Pin(group=group, roles=roles)
+    new_pin = pins.Pin(group=group, roles=roles)
     up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
     leaving = absences(topology, AbsenceKind.FAILOVER)
     reachable = up if force and source in leaving else up.difference(leaving)
-    warnings = pins.judge(shard.members, wish, reachable=reachable, force=force)
+    warnings = pins.judge(shard.members, new_pin, reachable=reachable, force=force)
     old, new = node_name(topology, source), node_name(topology, target)
     stays_pinned = pinned is not None or not would_stay(topology, shard, source, target)
     if stays_pinned and pinned is None:
@@ -204,12 +212,12 @@ def _planned(topology: Topology, shard: ShardFacts, source: NodeId, target: Node
         if not force:
             raise SafetyRefused("shard.worse_spread", message, hint="choose a node in another zone, or pass --force")
         warnings = (*warnings, f"forced: {message}; it stays pinned until you run `dwctl raft member auto {group}`")
-    during = pins.encode_pin(wish)
+    during = pins.encode_pin(new_pin)
     details = Details(
         group=group,
         source=source,
         target=target,
-        members=_nodes(shard),
+        members=_list_members(shard),
         before=topology.setting(pins.setting_of(group)),
         during=during,
         after=during if stays_pinned else "",
@@ -231,11 +239,11 @@ def _require_no_resharding(topology: Topology, group: GroupId) -> None:
         raise Conflict("shard.busy", f"shard {group} is being split or merged", hint="try again soon")
 
 
-def _trouble(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
-    """Returns why the move cannot come to its end."""
+def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
+    """Returns the conflict that prevents the move from finishing, if any."""
     if topology.setting(pins.setting_of(move.group)) != move.during:
         return _overruled(move.group)
-    if move.target not in shard.voters and not _takes(topology, move.target):
+    if move.target not in shard.voters and not _accepts_replicas(topology, move.target):
         message = f"{node_name(topology, move.target)} became unavailable before it caught up"
         return Conflict("shard.target_gone", message, hint="the shard keeps its members; move it to another node")
     return None
@@ -250,24 +258,24 @@ async def _repin(job: RunningJob, move: Details, pin: str) -> None:
             raise
 
 
-def _takes(topology: Topology, node: NodeId) -> bool:
+def _accepts_replicas(topology: Topology, node: NodeId) -> bool:
     row = topology.node(node)
     if row is None or node in absences(topology, AbsenceKind.FAILOVER):
         return False
     return row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE
 
 
-def _nodes(shard: ShardFacts) -> tuple[NodeId, ...]:
+def _list_members(shard: ShardFacts) -> tuple[NodeId, ...]:
     return tuple(sorted(member.node for member in shard.members.members))
 
 
-def _see(group: GroupId) -> str:
+def _format_hint(group: GroupId) -> str:
     return f"run `dwctl shard show {group}` to list its voters"
 
 
 def _overruled(group: GroupId) -> Conflict:
     return Conflict(
-        "shard.move_overruled", f"the members of shard {group} were changed during the move", hint=_see(group)
+        "shard.move_overruled", f"the members of shard {group} were changed during the move", hint=_format_hint(group)
     )
 
 

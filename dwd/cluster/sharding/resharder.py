@@ -1,4 +1,5 @@
-"""What each voter does for a split or a merge: it copies the parents, and founds the children once those are closed.
+"""Does each voter's part of a split or merge. It copies the old shards (parents) and, once they are closed, creates
+("founds") the new shards (children).
 
 The job only decides when the first parent closes. All that follows is done here, so keys never wait for a runner.
 
@@ -46,17 +47,17 @@ T = TypeVar("T")
 
 CALL_SECONDS = 5.0
 SWITCHING_SECONDS = 0.02
-"""Between looks while the parents may close at any moment. Requests wait for this too."""
+"""The polling interval while the parents may close at any moment. It adds to the pause that requests see."""
 WAITING_SECONDS = 1.0
 IDLE_SECONDS = 60.0
 STRAGGLERS_SECONDS = 30.0
-"""A voter that has not founded the children so long after the others gets them as snapshots."""
+"""A voter that has not created the children this long after the others receives them as snapshots."""
 
 _log = structlog.get_logger("dwd.sharding")
 
 
 class FoundingHost(Consensus, Protocol):
-    """What is asked of `dwd.raft.host.host.Host`."""
+    """The part of `dwd.raft.host.host.Host` that resharding uses."""
 
     async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T: ...
 
@@ -66,7 +67,7 @@ class FoundingHost(Consensus, Protocol):
 
 
 class Resharder:
-    """Worker "shards.reshard", on every node. Changes of the control state wake it."""
+    """The worker that carries out splits and merges on every node. Control state changes wake it."""
 
     name = "shards.reshard"
 
@@ -96,90 +97,99 @@ class Resharder:
     def idle_seconds(self) -> float:
         if self._is_switching():
             return SWITCHING_SECONDS
-        return WAITING_SECONDS if self._under_way() else IDLE_SECONDS
+        return WAITING_SECONDS if self._list_running() else IDLE_SECONDS
 
     async def work(self) -> Progress:
-        """Takes each resharding a step further. Raises the first failure once all have had their turn.
+        """Advances each split or merge by one step, and then raises the first failure.
 
-        A worker that raises rests for up to a minute. So this one does not while requests may wait for it.
+        It only logs the failure while requests may be waiting, because a worker that raises backs off for up to a
+        minute.
         """
-        copying, trouble = False, list[DwError]()
-        for one in self._under_way():
-            if self._node in one.voters and not self._is_done(one):
-                with _noting(trouble):
-                    copying |= await self._serve(one)
+        copying, errors = False, list[DwError]()
+        for change in self._list_running():
+            if self._node in change.voters and not self._is_done(change):
+                with _collect_errors(errors):
+                    copying |= await self._serve(change)
             if self._meta.leads(CONTROL_GROUP):
-                with _noting(trouble):
-                    await self._oversee(one)
+                with _collect_errors(errors):
+                    await self._end_if_over(change)
         if topology := self._meta.view.topology_or_none():
-            with _noting(trouble):
+            with _collect_errors(errors):
                 await self._tidy(topology.shard_map)
-        if trouble and not self._is_switching():
-            raise trouble[0]
-        if trouble:
-            _log.warning("split or merge is blocked", code=trouble[0].code, error=trouble[0].message)
+        if errors and not self._is_switching():
+            raise errors[0]
+        if errors:
+            _log.warning("split or merge is blocked", code=errors[0].code, error=errors[0].message)
             return Progress.THROTTLED
         return Progress.BUSY if copying else Progress.IDLE
 
-    def _under_way(self) -> tuple[Resharding, ...]:
+    def _list_running(self) -> tuple[Resharding, ...]:
         topology = self._meta.view.topology_or_none()
         return () if topology is None else topology.shard_map.reshardings
 
     def _is_switching(self) -> bool:
-        return any(self._node in one.voters and _may_close(one) and not self._is_done(one) for one in self._under_way())
+        return any(
+            self._node in change.voters and _may_close(change) and not self._is_done(change)
+            for change in self._list_running()
+        )
 
-    def _is_done(self, one: Resharding) -> bool:
-        return one.published and self._node in one.born
+    def _is_done(self, change: Resharding) -> bool:
+        return change.published and self._node in change.born
 
-    async def _serve(self, one: Resharding) -> bool:
-        """Returns whether pages are left to copy."""
-        children = [child.group for child in one.children]
-        unborn = [child for child in children if child not in self._founded and child not in self._host.groups()]
-        if unborn and self._node not in one.born:
-            if not all(map(self._host.serves, one.parents)):
+    async def _serve(self, change: Resharding) -> bool:
+        """Takes this voter's next step. Returns whether pages are left to copy."""
+        children = [child.group for child in change.children]
+        missing = [child for child in children if child not in self._founded and child not in self._host.groups()]
+        if missing and self._node not in change.born:
+            if not all(map(self._host.serves, change.parents)):
                 return False
-            first = await self._standing(one, one.parents[0])
+            first = await self._read_state(change, change.parents[0])
             if not first.closed_for:
-                return await self._prepare(one, children)
-            if first.closed_for != one.id:  # this copy of the control state is old, and `one` was called off long ago
+                return await self._prepare(change, children)
+            if (
+                first.closed_for != change.id
+            ):  # this copy of the control state is old, and `change` was aborted long ago
                 return False
-            if not await self._found(one, unborn, first):
+            if not await self._found(change, missing, first):
                 return False
-        if not one.published:
-            await self._publish(one, children)
-        if self._node not in one.born:
-            note = NoteResharding(resharding=one.id, node=self._node, born=True)
+        if not change.published:
+            await self._publish(change, children)
+        if self._node not in change.born:
+            note = NoteResharding(resharding=change.id, node=self._node, born=True)
             await self._meta.control(note, deadline=self._soon())
         return False
 
-    async def _standing(self, one: Resharding, parent: GroupId) -> ShardStanding:
-        """A read round also makes this replica apply what is committed, which a follower else puts off."""
+    async def _read_state(self, change: Resharding, parent: GroupId) -> ShardStanding:
+        """Reads the parent's state. Near the switch it uses a read round, so that a follower applies all commits."""
         standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
-        if standing.closed_for or not _may_close(one):
+        if standing.closed_for or not _may_close(change):
             return standing
         return await self._local.answer(parent, GetShardStanding(), deadline=self._soon())
 
-    async def _prepare(self, one: Resharding, children: list[GroupId]) -> bool:
-        """Returns whether pages are left to copy."""
-        self._mirrored.update(one.parents)
-        for parent in one.parents:
+    async def _prepare(self, change: Resharding, children: list[GroupId]) -> bool:
+        """Copies more of the parents, and reports when this voter is ready. Returns whether pages are left."""
+        self._mirrored.update(change.parents)
+        for parent in change.parents:
             if not await self._with_mirrors(parent, lambda mirrors: mirrors.advance(children)):
                 return True
-        if self._node not in one.ready and all(map(self._votes_in, one.parents)):
-            await self._meta.control(NoteResharding(resharding=one.id, node=self._node), deadline=self._soon())
+        if self._node not in change.ready and all(map(self._votes_in, change.parents)):
+            await self._meta.control(NoteResharding(resharding=change.id, node=self._node), deadline=self._soon())
         return False
 
     def _votes_in(self, parent: GroupId) -> bool:
-        """A new replica of a merge's second parent votes once it has the rows. No request is to wait for those."""
+        """Returns whether the local replica is a voter. A new one votes only once it has all the rows.
+
+        Waiting for that keeps requests from stalling while a merge's second parent is copied.
+        """
         status = self._host.status(parent)
-        return any(one.replica == status.replica for one in status.configuration.voters())
+        return any(voter.replica == status.replica for voter in status.configuration.voters())
 
     async def _found(self, one: Resharding, unborn: list[GroupId], first: ShardStanding) -> bool:
-        """Returns whether the children run here now."""
-        for other in one.parents[1:]:
+        """Creates the local replicas of the children. Returns whether they now run here."""
+        for parent_group in one.parents[1:]:
             with suppress(WrongShard):  # it is closed already
-                await self._meta.shard(other, CloseShard(resharding=one.id), deadline=self._soon())
-            if not (await self._standing(one, other)).closed_for:
+                await self._meta.shard(parent_group, CloseShard(resharding=one.id), deadline=self._soon())
+            if not (await self._read_state(one, parent_group)).closed_for:
                 return False
         replica = self._host.status(one.parents[0]).replica
         if decode_configuration(first.configuration).find(replica) is None:
@@ -193,36 +203,36 @@ class Resharder:
         return True
 
     async def _publish(self, one: Resharding, children: list[GroupId]) -> None:
-        """Every voter tries, so the keys wait for no single one."""
+        """Adds the children to the shard map once they serve. Every voter tries, so no single one can delay it."""
         if all(map(self._host.leader_node, children)):
             for child in children:
                 await self._meta.read_group(child, GetShardStanding(), deadline=self._soon())
             await self._meta.control(PublishResharding(resharding=one.id), deadline=self._soon())
 
-    async def _oversee(self, one: Resharding) -> None:
+    async def _end_if_over(self, change: Resharding) -> None:
         """Ends a resharding that is done, and one whose job is over before a parent has closed."""
-        if one.published:
-            waited = self._clock.monotonic() - self._published_at.setdefault(one.id, self._clock.monotonic())
-            over = set(one.born) >= set(one.voters) or waited >= self._stragglers_seconds
+        if change.published:
+            waited = self._clock.monotonic() - self._published_at.setdefault(change.id, self._clock.monotonic())
+            over = set(change.born) >= set(change.voters) or waited >= self._stragglers_seconds
         else:
-            running = any(row.job == one.job for row in self._meta.view.live_jobs())
-            over = not running and await call_off(self._meta, one, deadline=self._soon())
+            running = any(row.job == change.job for row in self._meta.view.live_jobs())
+            over = not running and await call_off(self._meta, change, deadline=self._soon())
         if over:
             if self._before_end is not None:
                 await self._before_end()
-            await self._meta.control(EndResharding(resharding=one.id), deadline=self._soon())
+            await self._meta.control(EndResharding(resharding=change.id), deadline=self._soon())
 
     async def _tidy(self, shard_map: ShardMap) -> None:
-        """Gives up copies that nobody waits for, and the replicas of shards that were replaced."""
+        """Discards unneeded copies, and drops the replicas of shards that were replaced."""
         if not shard_map.last_group:
             return
         if self._stored is None:
             self._stored = await asyncio.to_thread(self._databases.stored)
         self._stored.update(self._host.groups())
-        mapped = {one.group for one in shard_map.ranges}
+        mapped = {span.group for span in shard_map.ranges}
         self._founded = {child for child in self._founded if shard_map.resharding_of(child)}
         self._published_at = {
-            first: at for first, at in self._published_at.items() if shard_map.resharding_of(GroupId(first))
+            first: when for first, when in self._published_at.items() if shard_map.resharding_of(GroupId(first))
         }
         for group in [group for group in sorted(self._stored) if shard_map.resharding_of(group) is None]:
             if group not in mapped and shard_map.has_replaced(group):
@@ -233,14 +243,14 @@ class Resharder:
             self._mirrored.discard(group)
 
     async def _with_mirrors(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
-        return await self._host.examine(group, lambda _machine: _harmlessly(work, self._databases.mirrors(group)))
+        return await self._host.examine(group, lambda _machine: _guard_copy(work, self._databases.mirrors(group)))
 
     def _soon(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
 
 
 async def call_off(meta: MetaClient, one: Resharding, *, deadline: float) -> bool:
-    """Returns whether the parents stay open for good. False: the first one has closed, and there is no way back."""
+    """Aborts a split or merge. Returns False if that is impossible because the first parent has closed."""
     try:
         await meta.shard(one.parents[0], CallOff(resharding=one.id), deadline=deadline)
     except WrongShard:
@@ -249,8 +259,8 @@ async def call_off(meta: MetaClient, one: Resharding, *, deadline: float) -> boo
 
 
 @contextmanager
-def _noting(trouble: list[DwError]) -> Iterator[None]:
-    """Keeps a failure for later. That others do not answer is none: the next look asks them again."""
+def _collect_errors(errors: list[DwError]) -> Iterator[None]:
+    """Collects errors in `errors`. Timeouts and unavailable peers are only logged, since the next poll retries."""
     try:
         yield
     except InvariantViolation:
@@ -258,15 +268,15 @@ def _noting(trouble: list[DwError]) -> Iterator[None]:
     except (Unavailable, DeadlineExceeded, OutcomeUnknown) as error:
         _log.debug("split or merge is waiting", code=error.code, error=error.message)
     except DwError as error:
-        trouble.append(error)
+        errors.append(error)
 
 
-def _may_close(one: Resharding) -> bool:
-    return set(one.ready) >= set(one.voters)
+def _may_close(change: Resharding) -> bool:
+    return set(change.ready) >= set(change.voters)
 
 
-def _harmlessly(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
-    """Raises Busy for a copy that cannot be written: that must not stop the replica, whose own file is sound."""
+def _guard_copy(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
+    """Runs `work`, and turns StorageFailed into Busy. A failed copy must not stop the healthy replica."""
     try:
         return work(mirrors)
     except StorageFailed as error:

@@ -38,7 +38,7 @@ BACKUP_TRACKS = "backup.track"
 LOOK_SECONDS = 0.1
 TRIM_LOOK_SECONDS = 0.5
 READY_SECONDS_MAX = 3_600.0
-"""Voters that have not copied the shard by then never will. Until the job ends the shard cannot get others."""
+"""How long voters get to copy the shard. It is limited because the voters cannot change until the job ends."""
 
 
 @frozen
@@ -55,7 +55,7 @@ def details_of(job: RunningJob) -> Details:
 
 
 class Steps:
-    """Every method raises what asking and proposing raise."""
+    """The steps of a split or merge. Methods raise the errors of metadata reads and proposals."""
 
     def __init__(
         self, meta: MetaClient, clock: Clock, may_drain: Callable[[GroupId], Awaitable[bool]] | None = None
@@ -64,6 +64,7 @@ class Steps:
         self.meta, self._clock, self._may_drain = meta, clock, may_drain
 
     def soon(self) -> float:
+        """Returns the deadline for a call that starts now."""
         return self._clock.monotonic() + CALL_SECONDS
 
     async def topology(self) -> Topology:
@@ -76,8 +77,8 @@ class Steps:
                 raise busy.in_the_way(job, parent)
             if topology.shard_map.resharding_of(parent) is not None:
                 raise _busy(parent, "is being split or merged")
-            present = decode_configuration((await self._fit(parent)).configuration)
-            if away := _away(topology, [one.node for one in data_voters(present).members]):
+            present = decode_configuration((await self._require_ready(parent)).configuration)
+            if away := _list_down(topology, [voter.node for voter in data_voters(present).members]):
                 raise _voter_away(parent, away)
             if present.is_joint or membership.outstanding(membership.wanted(topology, parent, present), present):
                 raise _busy(parent, "is moving to other nodes")
@@ -87,7 +88,7 @@ class Steps:
         parents = details_of(job).parents
         for parent in parents:
             busy.require_first(self.meta.view, job.id, parent)
-        standings = [await self._fit(parent) for parent in parents]
+        standings = [await self._require_ready(parent) for parent in parents]
         voters = data_voters(decode_configuration(standings[0].configuration)).members
         await job.control(BeginResharding(job=job.id, parents=parents, cut=cut, voters=tuple(m.node for m in voters)))
 
@@ -96,28 +97,28 @@ class Steps:
 
         Raises SafetyRefused, with nothing changed, where a voter goes down before that.
         """
-        patience = self._clock.monotonic() + READY_SECONDS_MAX
+        deadline = self._clock.monotonic() + READY_SECONDS_MAX
         topology, closed = await self.topology(), False
-        while one := _resharding_of(job, topology):
-            closed = closed or one.published or await self._try_to_close(job, one, topology, patience)
+        while change := _find_resharding(job, topology):
+            closed = closed or change.published or await self._try_to_close(job, change, topology, deadline)
             if closed:
-                await job.report(blocker=_waiting_for(topology, one.voters, one.born, "start the new shards"))
+                await job.report(blocker=_describe_wait(topology, change.voters, change.born, "start the new shards"))
             await job.wait(LOOK_SECONDS)
             topology = self.meta.view.topology()
-            if _resharding_of(job, topology) is None:  # this node's copy may be from before the reservation
+            if _find_resharding(job, topology) is None:  # this node's copy may be from before the reservation
                 topology = await self.topology()
         if not all(map(topology.shard_map.has_replaced, details_of(job).parents)):
             raise Conflict("shard.called_off", "the operation was aborted; nothing was changed", hint="start it again")
 
     async def wait_for_trim(self, job: RunningJob) -> None:
-        """The step TRIM. Their leaders trim the children, whether or not this waits."""
+        """Runs the step TRIM, which only waits. The children's leaders trim them even without this job."""
         trimmed: dict[GroupId, int] = {}
         while True:
-            standings = {child: await self._standing(child) for child in await self.children(job)}
+            standings = {child: await self._read_state(child) for child in await self.children(job)}
             unmoved = [child for child, now in standings.items() if now.trimming and trimmed.get(child) == now.trimmed]
             blocker = f"shard {unmoved[0]} to be trimmed; see `dwctl worker list` on its leader" if unmoved else ""
-            trimmed.update((child, one.trimmed) for child, one in standings.items() if one.trimming)
-            if not any(one.trimming for one in standings.values()):
+            trimmed.update((child, state.trimmed) for child, state in standings.items() if state.trimming)
+            if not any(state.trimming for state in standings.values()):
                 return await job.report(done=job.plan.total)
             await job.report(done=min(sum(trimmed.values()), job.plan.total), blocker=blocker)
             await job.wait(TRIM_LOOK_SECONDS)
@@ -125,8 +126,8 @@ class Steps:
     async def children(self, job: RunningJob) -> list[GroupId]:
         """Returns the shards that have the parents' keys now. The first may have been merged with its neighbour."""
         details, ranges = details_of(job), (await self.topology()).shard_map.ranges
-        first = max(one.start for one in ranges if one.start <= details.start)
-        return [one.group for one in ranges if first <= one.start < details.end]
+        first = max(span.start for span in ranges if span.start <= details.start)
+        return [span.group for span in ranges if first <= span.start < details.end]
 
     async def verify(self, job: RunningJob) -> list[GroupId]:
         """Returns the children, once each has answered."""
@@ -136,13 +137,13 @@ class Steps:
                 "shard.not_replaced", "the shard map still contains the old shard", hint="start the job again"
             )
         for child in children:
-            await self._standing(child)
+            await self._read_state(child)
         return children
 
     async def _try_to_close(self, job: RunningJob, one: Resharding, topology: Topology, patience: float) -> bool:
         """Returns whether the first parent is closed."""
-        away = _away(topology, one.voters)
-        waiting = _waiting_for(topology, one.voters, one.ready, "copy the shard")
+        away = _list_down(topology, one.voters)
+        waiting = _describe_wait(topology, one.voters, one.ready, "copy the shard")
         if away or (waiting and self._clock.monotonic() > patience):
             if not await call_off(self.meta, one, deadline=self.soon()):
                 return True
@@ -158,10 +159,10 @@ class Steps:
             await job.shard(one.parents[0], CloseShard(resharding=one.id, voters=one.voters))
         return True
 
-    async def _fit(self, parent: GroupId) -> ShardStanding:
-        """Raises Conflict for a shard whose rows do not allow it yet."""
+    async def _require_ready(self, parent: GroupId) -> ShardStanding:
+        """Returns the shard's state. Raises Conflict if it cannot be split or merged yet."""
         try:
-            standing = await self._standing(parent)
+            standing = await self._read_state(parent)
         except WrongShard as error:
             raise _busy(parent, "has just been split or merged") from error
         if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
@@ -172,7 +173,7 @@ class Steps:
             raise _busy(parent, "is still being trimmed after its split" if standing.trimming else "is being replaced")
         return standing
 
-    async def _standing(self, group: GroupId) -> ShardStanding:
+    async def _read_state(self, group: GroupId) -> ShardStanding:
         return await self.meta.read_group(group, GetShardStanding(), deadline=self.soon())
 
 
@@ -186,7 +187,7 @@ def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str)
 
 
 def backup_warnings(steps: Steps) -> tuple[str, ...]:
-    """Until an upgrade from 1.1 is finalized, backups track shards by id, and new shards make them start over."""
+    """Warns that new shards restart backups, which track shards by id until an upgrade from 1.1 is finalized."""
     if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()
     return (
@@ -197,16 +198,16 @@ def backup_warnings(steps: Steps) -> tuple[str, ...]:
     )
 
 
-def _resharding_of(job: RunningJob, topology: Topology) -> Resharding | None:
-    return next((one for one in topology.shard_map.reshardings if one.job == job.id), None)
+def _find_resharding(job: RunningJob, topology: Topology) -> Resharding | None:
+    return next((change for change in topology.shard_map.reshardings if change.job == job.id), None)
 
 
-def _away(topology: Topology, voters: Sequence[NodeId]) -> list[str]:
+def _list_down(topology: Topology, voters: Sequence[NodeId]) -> list[str]:
     rows = {node: topology.node(node) for node in voters}
     return [node_name(topology, node) for node, row in rows.items() if row is None or row.liveness is not Liveness.UP]
 
 
-def _waiting_for(topology: Topology, voters: Sequence[NodeId], done: Sequence[NodeId], what: str) -> str:
+def _describe_wait(topology: Topology, voters: Sequence[NodeId], done: Sequence[NodeId], what: str) -> str:
     names = sorted(node_name(topology, node) for node in voters if node not in done)
     return f"{', '.join(names)} still {'has' if len(names) == 1 else 'have'} to {what}" if names else ""
 

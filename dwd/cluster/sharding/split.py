@@ -41,7 +41,7 @@ class SplitKind:
         steps, topology = self._steps, await self._steps.topology()
         shard, start, end = shard_named(arguments, topology.shard_map, AT)
         await steps.require_free(topology, (shard,))
-        cut = await self._cut(arguments, shard)
+        cut = await self._choose_split_key(arguments, shard)
         if not start < cut < end:
             hint = f"run `dwctl shard show {shard}` to see its key range"
             raise InvalidArgument(
@@ -67,7 +67,7 @@ class SplitKind:
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == RESERVE:
-            await self._steps.reserve(job, await self._cut(job.arguments, details_of(job).parents[0]))
+            await self._steps.reserve(job, await self._choose_split_key(job.arguments, details_of(job).parents[0]))
         elif job.step_name == SWITCH:
             await self._steps.switch(job)
         else:
@@ -84,11 +84,11 @@ class SplitKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves it to `Resharder`, which calls the split off unless the shard has closed, and else finishes it."""
+        """Does nothing. `Resharder` aborts the split, or finishes it if the shard has already closed."""
 
-    async def _cut(self, arguments: Mapping[str, str], shard: GroupId) -> bytes:
+    async def _choose_split_key(self, arguments: Mapping[str, str], shard: GroupId) -> bytes:
         if AT in arguments:
-            return _shard_key(arguments[AT])
+            return _parse_shard_key(arguments[AT])
         median = await self._steps.meta.read_group(shard, FindMedian(), deadline=self._steps.soon())
         if not median.key:
             raise InvalidArgument(
@@ -102,7 +102,7 @@ class SplitKind:
         return median.key
 
 
-def _shard_key(text: str) -> bytes:
+def _parse_shard_key(text: str) -> bytes:
     try:
         key = bytes.fromhex(text)
         fits = bool(key.decode()) and len(key) <= BUCKET_NAME_BYTES_MAX + 1 + KEY_BYTES_MAX

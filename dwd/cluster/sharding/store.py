@@ -23,7 +23,7 @@ _LEDGER, _SEASONS, _ONE = "shard.ledger", "shard.seasons", "day"
 
 
 class BalancerStore:
-    """Every call raises whatever `Records` raises. Only the control group's leader writes."""
+    """The balancer's persistent state, written only by the control leader. Methods raise what `Records` raises."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -39,28 +39,28 @@ class BalancerStore:
 
     async def decisions(self, shard: int, limit: int) -> list[DecisionRow]:
         """Returns the last decisions about a shard, or about all for 0. The newest comes last."""
-        found = [kept.value async for kept in self._decisions.each() if shard in {0, kept.value.shard}]
-        return list(deque(found, maxlen=limit))
+        rows = [record.value async for record in self._decisions.each() if shard in {0, record.value.shard}]
+        return list(deque(rows, maxlen=limit))
 
     async def ledger(self) -> tuple[ChangeBudget, int]:
         """Returns the change budget and its revision."""
-        kept = await self._ledgers.find(_ONE)
-        return (kept.value, kept.revision) if kept else (ChangeBudget(), ABSENT)
+        record = await self._ledgers.find(_ONE)
+        return (record.value, record.revision) if record else (ChangeBudget(), ABSENT)
 
     async def charge(self, ledger: ChangeBudget, revision: int) -> None:
-        """Raises Conflict where another leader has charged since that revision."""
+        """Saves the updated budget. Raises Conflict if another leader has changed it since `revision`."""
         await self._ledgers.put(_ONE, ledger, expected=revision)
 
     async def seasons(self) -> dict[GroupId, Seasons]:
         """Returns the seasons that earlier leaders saved."""
-        found = {}
+        seasons = {}
         if self._meta.view.has_records(_SEASONS):
-            found = {GroupId(int(kept.name)): kept.value async for kept in self._seasons.each()}
-        self._saved = dict.fromkeys(found, self._clock.monotonic())
-        return found
+            seasons = {GroupId(int(record.name)): record.value async for record in self._seasons.each()}
+        self._saved = dict.fromkeys(seasons, self._clock.monotonic())
+        return seasons
 
     async def save_seasons(self, watches: Mapping[GroupId, Watch]) -> None:
-        """Saves a few of those that are due, the longest unsaved first, and removes those of shards that are gone."""
+        """Saves a batch of seasonal patterns, the longest unsaved first, and removes those of deleted shards."""
         now = self._clock.monotonic()
         shaped = (group for group, watch in watches.items() if watch.forecaster.seasons.have_shape)
         for saved, group in sorted((self._saved.get(group, -math.inf), group) for group in shaped)[:SAVES_AT_ONCE]:

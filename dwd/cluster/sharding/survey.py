@@ -16,13 +16,13 @@ ASKED_AT_ONCE = 32
 
 
 class Reporters(Protocol):
-    """The `Gauges` of every node. A call ends within seconds, and raises what calls raise."""
+    """Fetches reports from any node's `Gauges`. Calls time out within seconds and raise RPC errors."""
 
     async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]: ...
 
 
 class ShardSurvey:
-    """Nodes that are down or do not answer are left out. It raises Unavailable without local control state."""
+    """Collects shard reports from the nodes that respond. Raises Unavailable without local control state."""
 
     def __init__(self, view: JobView, reporters: Reporters) -> None:
         self._view, self._reporters = view, reporters
@@ -47,8 +47,8 @@ class ShardSurvey:
 
     async def _ask(self, among: Iterable[NodeId] | None, groups: Collection[GroupId], *, keys: bool) -> list[Report]:
         up = {row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP}
-        asked = sorted(up if among is None else up.intersection(among))
+        nodes = sorted(up if among is None else up.intersection(among))
         answers = await fan_out(
-            asked, lambda node: self._reporters.tell(node, groups, keys=keys), at_once=ASKED_AT_ONCE
+            nodes, lambda node: self._reporters.tell(node, groups, keys=keys), at_once=ASKED_AT_ONCE
         )
         return [report for reports in answers.values() for report in reports]

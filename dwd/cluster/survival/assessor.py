@@ -1,4 +1,4 @@
-"""Takes pictures of the cluster, and has goals judged by them. It changes nothing.
+"""Takes read-only snapshots of the cluster, and checks survival goals against them.
 
 It works while things are broken: what does not answer in time is left out, and the snapshot says so.
 """
@@ -26,12 +26,12 @@ K = TypeVar("K")
 T = TypeVar("T")
 
 ASK_SECONDS = 5.0
-"""All shards together get this long."""
+"""The timeout for querying all shards."""
 ASKED_AT_ONCE = 16
 
 
 class Assessor:
-    """Its calls raise Unavailable where this node has no local control state."""
+    """Assesses the cluster's fault tolerance. Methods raise Unavailable without local control state."""
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
@@ -43,6 +43,7 @@ class Assessor:
             raise too_early(what, absences.VERSION)
 
     async def picture(self) -> SurvivalSnapshot:
+        """Takes a snapshot of the cluster's groups, devices, layouts and block counts."""
         survey = self.survey
         groups, spaces, (stock, epochs) = await asyncio.gather(
             survey.settled_groups(), survey.fleet.spaces(), self._stored()
@@ -67,41 +68,42 @@ class Assessor:
         if not policies:
             return []
         shards = {name: self._meta.holders(name) for name in policies}
-        picture, told = await asyncio.gather(
-            self.picture(), self._each([(name, group) for name in policies for group in shards[name]], self._holdings)
+        snapshot, replies = await asyncio.gather(
+            self.picture(),
+            self._query_all([(name, group) for name in policies for group in shards[name]], self._read_holdings),
         )
-        aims = []
+        goals = []
         for name, policy in policies.items():
-            held = (one for group in shards[name] for one in told.get((name, group), ()))
-            stock = block_counts_of(held, (group for group in shards[name] if (name, group) not in told))
-            aims.append(BucketGoal(bucket=name, policy=policy, shards=shards[name], stock=stock))
-        return await self.survey.aside(partial(_judged, picture, aims))
+            held = (holding for group in shards[name] for holding in replies.get((name, group), ()))
+            stock = block_counts_of(held, (group for group in shards[name] if (name, group) not in replies))
+            goals.append(BucketGoal(bucket=name, policy=policy, shards=shards[name], stock=stock))
+        return await self.survey.aside(partial(_check_goals, snapshot, goals))
 
     async def _stored(self) -> tuple[BlockCounts, frozenset[LayoutEpoch]]:
         async def ask(group: GroupId, deadline: float) -> tuple[Sequence[Holding], list[LayoutEpoch]]:
             counts = await self._meta.read_group(group, GetCounts(), deadline=deadline)
-            held = await self._holdings((EVERY_BUCKET, group), deadline)
+            held = await self._read_holdings((EVERY_BUCKET, group), deadline)
             if counts.blocks and not held:  # an earlier daemon knows only of single buckets
                 raise too_early("counting all blocks", absences.VERSION)
             return held, [use.epoch for use in counts.epochs if use.blocks]
 
         shards = self._meta.shards()
-        told = await self._each(shards, ask)
+        replies = await self._query_all(shards, ask)
         stock = block_counts_of(
-            (one for held, _ in told.values() for one in held), (g for g in shards if g not in told)
+            (holding for held, _ in replies.values() for holding in held), (g for g in shards if g not in replies)
         )
-        return stock, frozenset(epoch for _, epochs in told.values() for epoch in epochs)
+        return stock, frozenset(epoch for _, epochs in replies.values() for epoch in epochs)
 
-    async def _holdings(self, of: tuple[str, GroupId], deadline: float) -> Sequence[Holding]:
-        bucket, group = of
+    async def _read_holdings(self, bucket_shard: tuple[str, GroupId], deadline: float) -> Sequence[Holding]:
+        bucket, group = bucket_shard
         return (await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=deadline)).holdings
 
-    async def _each(self, things: Sequence[K], ask: Callable[[K, float], Awaitable[T]]) -> dict[K, T]:
+    async def _query_all(self, things: Sequence[K], ask: Callable[[K, float], Awaitable[T]]) -> dict[K, T]:
         """Returns the answers that came in time."""
         deadline = self._clock.monotonic() + ASK_SECONDS
         return await fan_out(things, lambda thing: ask(thing, deadline), at_once=ASKED_AT_ONCE)
 
 
-def _judged(picture: SurvivalSnapshot, aims: Sequence[BucketGoal]) -> list[tuple[BucketGoal, GoalStatus]]:
-    judge = GoalChecker(picture)
-    return [(aim, judge.judge(aim)) for aim in aims]
+def _check_goals(snapshot: SurvivalSnapshot, goals: Sequence[BucketGoal]) -> list[tuple[BucketGoal, GoalStatus]]:
+    checker = GoalChecker(snapshot)
+    return [(goal, checker.judge(goal)) for goal in goals]

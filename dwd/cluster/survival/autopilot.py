@@ -27,8 +27,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ASKER = "autopilot"
 SETTLE_SECONDS = 300.0
-"""A new control leader waits this long, or the grace if that is less: after a power cut the others are coming too.
-It waits as long after a refusal, since every plan asks all nodes.
+"""How long a new control leader waits, or the grace period if that is shorter.
+
+After a power failure, other nodes may still be starting. The wait also follows a refusal, since every plan queries all
+nodes.
 """
 CALL_SECONDS = 20.0
 REMOVALS_READ = 100
@@ -37,24 +39,26 @@ PLANNED_MAX = 3
 
 
 class Autopilot:
-    """Worker "survival.autopilot", on the control leader. While no node is due it reads only memory."""
+    """The worker that removes dead nodes, on the control leader. It does no I/O until a node is due."""
 
     name = "survival.autopilot"
     idle_seconds = 5.0
     quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, *, meta: JobMeta, jobs: JobStore, clock: Clock, now_ms: Callable[[], int]) -> None:
-        """`now_ms` is the time of the log. A leader whose own clock jumps a day ahead leads on for a moment."""
+        """`now_ms` returns the Raft log's time, because a leader whose clock jumps ahead stays leader for a moment."""
         self._meta, self._jobs, self._clock, self._now_ms = meta, jobs, clock, now_ms
         self._waiting_since: float | None = None
 
     async def review(self) -> list[DeadNode]:
         """Returns the nodes that are down, with what keeps each from being removed now. Raises what planning raises."""
-        found = self._dead()
-        due = [one.row for one in found if not one.waits_for]
-        objections = {row.node: await self._objection(row) for row in due[:PLANNED_MAX]}
+        dead = self._list_dead()
+        due = [node.row for node in dead if not node.waits_for]
+        objections = {row.node: await self._find_objection(row) for row in due[:PLANNED_MAX]}
         later = "nodes that have been down longer are removed first"
-        return [one if one.waits_for else replace(one, waits_for=objections.get(one.row.node, later)) for one in found]
+        return [
+            node if node.waits_for else replace(node, waits_for=objections.get(node.row.node, later)) for node in dead
+        ]
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
@@ -64,22 +68,24 @@ class Autopilot:
         if self._waiting_since is None:
             self._waiting_since = now
         settled = now - self._waiting_since >= min(SETTLE_SECONDS, GRACE.of(self._meta.view.topology()))
-        due = [one.row for one in self._dead() if not one.waits_for] if settled else []
+        due = [node.row for node in self._list_dead() if not node.waits_for] if settled else []
         for row in due[:PLANNED_MAX]:
             self._waiting_since = now
-            if objection := await self._objection(row):
+            if objection := await self._find_objection(row):
                 await self._record_event("autopilot.refused", row, f"Autopilot did not remove {row.name}: {objection}")
             else:
                 await self._remove(row)
                 break
         return Progress.IDLE
 
-    def _dead(self) -> list[DeadNode]:
+    def _list_dead(self) -> list[DeadNode]:
         return dead_nodes(self._meta.view.topology(), self._jobs.live(), self._now_ms())
 
-    async def _objection(self, row: NodeRow) -> str:
+    async def _find_objection(self, row: NodeRow) -> str:
         arguments = {"node": row.name}
-        page = await self._jobs.page(over=True, kind=RemoveKind.name, limit=REMOVALS_READ, deadline=self._soon())
+        page = await self._jobs.page(
+            over=True, kind=RemoveKind.name, limit=REMOVALS_READ, deadline=self._make_deadline()
+        )
         for job in page.jobs:
             if job.over and job.arguments == arguments_of(arguments) and job.created > row.liveness_since:
                 return (
@@ -93,16 +99,21 @@ class Autopilot:
         return ""
 
     async def _remove(self, row: NodeRow) -> None:
-        """Planning took time, in which the node may have come back or an operator may have spoken."""
-        topology = await self._meta.read(GetTopology(), deadline=self._soon())
-        still = dead_nodes(topology, self._jobs.live(), self._now_ms())
-        if any(one.row == row and not one.waits_for for one in still):
+        """Starts the removal, unless the node came back or an operator intervened during planning."""
+        topology = await self._meta.read(GetTopology(), deadline=self._make_deadline())
+        still_dead = dead_nodes(topology, self._jobs.live(), self._now_ms())
+        if any(node.row == row and not node.waits_for for node in still_dead):
             since = format_time(stamp_ms(row.liveness_since))
             await self._record_event(
                 "autopilot.decided", row, f"Autopilot is removing {row.name}, which has been down since {since}"
             )
             await self._jobs.start(
-                RemoveKind.name, {"node": row.name}, agreed="", force=False, asked_by=ASKER, deadline=self._soon()
+                RemoveKind.name,
+                {"node": row.name},
+                agreed="",
+                force=False,
+                asked_by=ASKER,
+                deadline=self._make_deadline(),
             )
 
     async def _record_event(self, kind: str, row: NodeRow, text: str) -> None:
@@ -116,7 +127,7 @@ class Autopilot:
             by=ASKER,
             key=f"{kind}/{row.node:x}/{row.liveness_since}",
         )
-        await record(self._meta, event, deadline=self._soon())
+        await record(self._meta, event, deadline=self._make_deadline())
 
-    def _soon(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

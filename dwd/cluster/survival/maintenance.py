@@ -28,20 +28,20 @@ BEGAN, ENDED = "maintenance.began", "maintenance.ended"
 
 
 class Maintenance:
-    """Worker "survival.maintenance", on the control leader. Its calls raise what proposing raises."""
+    """Manages maintenance notices, and expires them on the control leader. Methods raise proposal errors."""
 
     name = "survival.maintenance"
     idle_seconds = 5.0
     quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, meta: JobMeta, clock: Clock, *, now_ms: Callable[[], int]) -> None:
-        """`now_ms` is the time of the log, so that a clock that jumps clears nothing away."""
+        """`now_ms` returns the Raft log's time, so that a clock jump expires no notices."""
         self._meta, self._clock, self._now_ms = meta, clock, now_ms
-        self._told: set[Absence] = set()
+        self._recorded: set[Absence] = set()
         """The absences that have run out, and whose end is in the history."""
 
     async def begin(self, nodes: Sequence[NodeRow], seconds: int, *, by: str, reason: str) -> None:
-        """Replaces any maintenance that the nodes are in. Raises InvalidArgument."""
+        """Starts maintenance on the nodes, replacing any current one. Raises InvalidArgument."""
         if not 0 < seconds <= SECONDS_MAX:
             raise InvalidArgument(
                 "node.maintenance_time",
@@ -50,27 +50,31 @@ class Maintenance:
             )
         notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._now_ms())
         for row in nodes:
-            await self._meta.control(announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._soon())
+            await self._meta.control(
+                announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
+            )
             text = f"{row.name} is in maintenance for {format_duration(seconds)}{reason and ': '}{reason}"
             event = RecordEvent(kind=BEGAN, text=text, about=(subjects.node(row.name),), by=by)
-            await record(self._meta, event, deadline=self._soon())
+            await record(self._meta, event, deadline=self._make_deadline())
 
     async def end(self, nodes: Sequence[NodeRow], *, by: str) -> None:
-        """Lets the maintenance of those nodes that are in one run out now."""
-        topology = await self._meta.read(GetTopology(), deadline=self._soon())
+        """Ends the nodes' maintenance now. Skips nodes that are not in maintenance."""
+        topology = await self._meta.read(GetTopology(), deadline=self._make_deadline())
         notice = Notice(seconds=0, by=by, asked_ms=self._now_ms())
         present = absences(topology, AbsenceKind.MAINTENANCE)
         for row in nodes:
             if row.node in present and present[row.node].notice.seconds:
-                await self._meta.control(announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._soon())
+                await self._meta.control(
+                    announcement(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
+                )
 
     async def work(self) -> Progress:
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         topology, now_ms = self._meta.view.topology(), self._now_ms()
-        every = [one for kind in AbsenceKind for one in absences(topology, kind).values()]
-        self._told.intersection_update(every)
-        for absence in every:
+        all_absences = [entry for kind in AbsenceKind for entry in absences(topology, kind).values()]
+        self._recorded.intersection_update(all_absences)
+        for absence in all_absences:
             row = topology.node(absence.node)
             if row is not None and absence.holds(now_ms):
                 continue
@@ -79,11 +83,11 @@ class Maintenance:
                 if row.liveness is Liveness.DOWN:
                     continue
             with suppress(Conflict):  # an operator has renewed it
-                await self._meta.control(absence.withdrawal(), deadline=self._soon())
+                await self._meta.control(absence.withdrawal(), deadline=self._make_deadline())
         return Progress.IDLE
 
     async def _record_end(self, absence: Absence, row: NodeRow) -> None:
-        if absence in self._told:
+        if absence in self._recorded:
             return
         ran_out, about = bool(absence.notice.seconds), subjects.node(row.name)
         event = RecordEvent(
@@ -94,8 +98,8 @@ class Maintenance:
             by="" if ran_out else absence.notice.by,
             key=f"maintenance/{row.node:x}/{absence.since_ms}",
         )
-        await record(self._meta, event, deadline=self._soon())
-        self._told.add(absence)
+        await record(self._meta, event, deadline=self._make_deadline())
+        self._recorded.add(absence)
 
-    def _soon(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -1,4 +1,4 @@
-"""The cluster as the block store sees it, over this node's copy of control. Layouts are decoded once an epoch."""
+"""Gives the block store its view of the cluster, from the local control state. Each layout is decoded once."""
 
 from __future__ import annotations
 
@@ -52,15 +52,15 @@ class ControlTopology:
         return GOAL.of(self._view.topology(), bucket=bucket)
 
     def _refresh(self) -> None:
-        now = self._view.topology()
-        if now is self._seen:
+        topology = self._view.topology()
+        if topology is self._seen:
             return
-        kept = self._layouts
-        self._layouts = {row.epoch: kept.get(row.epoch) or decode_layout(row.layout) for row in now.layouts}
-        self._newest = self._layouts[now.layout.epoch] if now.layout is not None else None
-        spared = {node: one.until_ms or 0 for node, one in absences(now, AbsenceKind.MAINTENANCE).items()}
-        self._devices = {row.device: _view(now, row, spared.get(row.node, 0)) for row in now.devices}
-        self._seen = now
+        cached = self._layouts
+        self._layouts = {row.epoch: cached.get(row.epoch) or decode_layout(row.layout) for row in topology.layouts}
+        self._newest = self._layouts[topology.layout.epoch] if topology.layout is not None else None
+        spared = {node: absence.until_ms or 0 for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items()}
+        self._devices = {row.device: _view(topology, row, spared.get(row.node, 0)) for row in topology.devices}
+        self._seen = topology
 
 
 def _view(topology: Topology, row: DeviceRow, spared_until_ms: int) -> DeviceView:

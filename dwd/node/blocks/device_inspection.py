@@ -30,7 +30,7 @@ class Inspection:
     mount: Path
     inner_path: str
     is_newest: bool
-    """It has a start token that this node still expects, so it is no older copy."""
+    """Whether the directory has a start token that this node expects, which shows that it is not an old copy."""
     file_system_id: int = 0
 
     def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:
@@ -66,7 +66,7 @@ class Inspection:
 
 
 def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: StartTokens) -> Inspection:
-    """Blocks for as long as the disk hangs. Raises what `read_marker` raises, and OSError."""
+    """Inspects a device directory, and blocks if the disk hangs. Raises OSError and the errors of `read_marker`."""
     exists = files.exists(path)
     names = set(files.list(path) if exists else ()) - {"lost+found"}
     return Inspection(
@@ -82,7 +82,7 @@ def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: Star
 
 
 def _find_file_system_id(path: Path) -> int:
-    """A directory that does not exist yet is created on the file system of its nearest parent."""
+    """Returns the id of the path's file system, or that of its nearest existing parent."""
     for directory in (path, *path.parents):
         with suppress(OSError):
             return directory.stat().st_dev

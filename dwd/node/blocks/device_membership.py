@@ -58,7 +58,7 @@ class DeviceMembership:
         """The device that is open in each directory, and since when."""
 
     def why_starting(self) -> str:
-        """Returns a reason until a replacement disk has joined, so that a script does not wait for repair too early."""
+        """Returns why the node is not ready while a replacement disk joins, so scripts do not await repair early."""
         if self._clock.monotonic() >= self._decide_by:
             return ""
         topology = self._meta.view.topology_or_none()
@@ -73,7 +73,7 @@ class DeviceMembership:
         return 0.0 if any(entry.displaced for entry in self._opener.known.entries.values()) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """Raises the first error of any directory, after it has dealt with all the others."""
+        """Checks every device directory, and then raises the first error."""
         allowed, errors = list[DeviceDir](), list[DwError]()
         for slot in self._opener.slots:
             try:
@@ -106,7 +106,7 @@ class DeviceMembership:
         if row is None or (row.node == self._node and row.state is not DeviceState.LOST):
             slot.rejected = ""
             self._set_excluded(slot, excluded=row is not None and row.state is DeviceState.RETIRED)
-        elif reason := self._why_not_back(slot, row):
+        elif reason := self._find_rejection(slot, row):
             slot.rejected = f"device {hex_id(device.id)} {reason}"
         else:
             await self._propose_return(slot, device.id, even_retired=False)
@@ -118,7 +118,7 @@ class DeviceMembership:
         known = self._opener.known
         known.update(slot.path, replace(known.entries[slot.path], excluded=excluded))
 
-    def _why_not_back(self, slot: DeviceDir, row: DeviceRow) -> str:
+    def _find_rejection(self, slot: DeviceDir, row: DeviceRow) -> str:
         topology = self._meta.view.topology()
         here, owner = topology.node(self._node), topology.node(row.node)
         if row.state is DeviceState.RETIRED:

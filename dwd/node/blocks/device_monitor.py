@@ -19,9 +19,9 @@ FIRST_DEVICE_SECONDS = 30.0
 NEXT_DEVICE_SECONDS = 3.0
 """How long it then waits for each further one. The rest open in the background."""
 RETRY_STEPS_MAX = 6
-"""A device that keeps failing to open is tried only at every so many steps, because each attempt starts a process."""
+"""The most polls between attempts to open a failing device. Each attempt starts a process."""
 HUNG_SECONDS = 60.0
-"""The cluster counts a device as failed while a check has taken this long, and so rebuilds its data in time."""
+"""A device counts as failed while a check has taken this long, so that its data is rebuilt in time."""
 
 _log = structlog.get_logger("dwd.node")
 

@@ -1,4 +1,4 @@
-"""Bodies of requests as people would write them, by method."""
+"""Example request bodies, by method name."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Messages of the admin API as JSON Schema, with what their comments say.
+"""Converts the admin API's messages and their comments to JSON Schema.
 
-An answer shows every field, and later versions may add some. A request may leave fields out, or say null for them, and
-names no others.
+A response includes every field, and later versions may add more. A request may omit fields or set them to null, but may
+not include unknown ones.
 """
 
 from __future__ import annotations
@@ -30,10 +30,16 @@ _SIMPLE: dict[int, Schema] = {
 
 
 def schemas(requests: Iterable[Descriptor], answers: Iterable[Descriptor]) -> dict[str, Schema]:
-    """The messages and whatever they hold, by name. One that stands in both is described as in requests."""
-    asked = {message.full_name: message for root in requests for message in _reachable(root)}
-    described = {message.full_name: message for root in answers for message in _reachable(root)}
-    return {message.name: _message(message, asked=name in asked) for name, message in (described | asked).items()}
+    """Returns the schemas of the messages and their nested messages, by name.
+
+    A message used in both requests and responses gets the request schema.
+    """
+    in_requests = {message.full_name: message for root in requests for message in _walk_messages(root)}
+    in_responses = {message.full_name: message for root in answers for message in _walk_messages(root)}
+    return {
+        message.name: _build_message_schema(message, asked=name in in_requests)
+        for name, message in (in_responses | in_requests).items()
+    }
 
 
 def reference(message: Descriptor) -> Schema:
@@ -41,33 +47,36 @@ def reference(message: Descriptor) -> Schema:
 
 
 def field_schema(field: FieldDescriptor) -> Schema:
-    """What one value of the field looks like, or all of them where it repeats."""
+    """Returns the field's schema: an object for a map, an array for a repeated field, or else a single value."""
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
-        return {"type": "object", "additionalProperties": _value(field.message_type.fields_by_name["value"])}
-    value = _value(field)
+        return {
+            "type": "object",
+            "additionalProperties": _build_value_schema(field.message_type.fields_by_name["value"]),
+        }
+    value = _build_value_schema(field)
     return {"type": "array", "items": value} if field.is_repeated else value
 
 
 def comment(name: str) -> str:
-    """What the comment of a file, service, method, message or field says, as a sentence."""
+    """Returns the comment of a file, service, method, message or field, formatted as a sentence."""
     text = COMMENTS.get(name, "")
     return text[:1].upper() + text[1:] + ("" if not text or text.endswith((".", "!", "?")) else ".")
 
 
-def _message(message: Descriptor, *, asked: bool) -> Schema:
+def _build_message_schema(message: Descriptor, *, asked: bool) -> Schema:
     properties: dict[str, Schema] = {}
     for field in message.fields:
         schema, text = field_schema(field), comment(field.full_name)
         if asked or (field.has_presence and not field.is_repeated):
             schema = {"anyOf": [schema, {"type": "null"}]}
         properties[field.name] = {**schema, "description": text} if text else schema
-    found: dict[str, object] = {"type": "object", "properties": properties}
+    message_schema: dict[str, object] = {"type": "object", "properties": properties}
     if comment(message.full_name):
-        found["description"] = comment(message.full_name)
-    return {**found, **({"additionalProperties": False} if asked else {"required": list(properties)})}
+        message_schema["description"] = comment(message.full_name)
+    return {**message_schema, **({"additionalProperties": False} if asked else {"required": list(properties)})}
 
 
-def _value(field: FieldDescriptor) -> Schema:
+def _build_value_schema(field: FieldDescriptor) -> Schema:
     if field.message_type is not None:
         return reference(field.message_type)
     if field.enum_type is not None:
@@ -78,15 +87,15 @@ def _value(field: FieldDescriptor) -> Schema:
     return _SIMPLE[field.type]
 
 
-def _reachable(root: Descriptor) -> Iterator[Descriptor]:
-    """The message and all that it holds, but the entries of maps."""
-    visited, left = {root.full_name}, [root]
-    while left:
-        message = left.pop()
+def _walk_messages(root: Descriptor) -> Iterator[Descriptor]:
+    """Yields the message and all nested message types, except map entries."""
+    visited, pending = {root.full_name}, [root]
+    while pending:
+        message = pending.pop()
         if not message.GetOptions().map_entry:
             yield message
         for field in message.fields:
             inner = field.message_type
             if inner is not None and inner.full_name not in visited:
                 visited.add(inner.full_name)
-                left.append(inner)
+                pending.append(inner)

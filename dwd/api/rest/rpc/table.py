@@ -1,7 +1,8 @@
-"""The admin API's methods as operations: one for each that its `.proto` gives a place with `google.api.http`.
+"""Builds a REST endpoint for each admin API method that has a `google.api.http` annotation.
 
-The servicers are those that gRPC serves, and `dwd.api.plugins.access` says who may call what, as there.
-Source: google/api/http.proto: what the path does not name comes in the body, or in the query where there is none.
+The endpoints use the same servicers and access rules (`dwd.api.plugins.access`) as gRPC.
+
+Source: google/api/http.proto. Fields that are not in the path come in the body, or in the query if there is no body.
 """
 
 from __future__ import annotations
@@ -44,8 +45,8 @@ from dwd.runtime.turns import in_turns
 _WORDS = re.compile(r"[A-Z][a-z]*")
 ITEMS_A_PIECE = 50
 BODY_BYTES_MAX = DOCUMENT_BYTES_MAX * 4 // 3 + 64 * KIB
-"""The largest carries a document in base64, to be tried by the rules of a bucket."""
-_TRUTH = {"true": True, "false": False}
+"""The largest request carries a base64 document to be checked against a bucket's rules."""
+_BOOLEANS = {"true": True, "false": False}
 
 
 def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
@@ -54,70 +55,73 @@ def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
         method
         for service in sorted(SERVICES)
         for method in service_descriptor(service).methods
-        if _rule(method).WhichOneof("pattern") is not None
+        if _get_http_rule(method).WhichOneof("pattern") is not None
     ]
-    # All at once: what stands in a request is described as there, whichever method answers it too.
+    # Built together, so that a message used in any request has the request schema for every method.
     shared = schemas(
-        [method.input_type for method in offered if _rule(method).body],
+        [method.input_type for method in offered if _get_http_rule(method).body],
         [method.output_type for method in offered],
     )
     return tuple(
         Endpoint(
-            operation=_operation(method, shared),
-            handle=_handler(method, invoker),
-            effect=effect_of(_short(method)),
-            method=_short(method),
+            operation=_build_operation(method, shared),
+            handle=_make_handler(method, invoker),
+            effect=effect_of(_get_short_name(method)),
+            method=_get_short_name(method),
         )
         for method in offered
     )
 
 
 def admin_tags() -> dict[str, str]:
-    """What each group of operations is about."""
-    found = map(service_descriptor, sorted(SERVICES))
-    return {service.name.lower(): comment(service.file.name) for service in found}
+    """Returns the description of each OpenAPI tag. There is one tag per service."""
+    services = map(service_descriptor, sorted(SERVICES))
+    return {service.name.lower(): comment(service.file.name) for service in services}
 
 
 def encoded(message: Message) -> Work[bytes]:
-    """As `dwd.base.documents` has it. Yields after some items of each list."""
+    """Encodes the message as JSON in the format of `dwd.base.documents`, yielding periodically in long lists."""
     fields = []
     for field in message.DESCRIPTOR.fields:
         if field.is_repeated and field.message_type is not None and not field.message_type.GetOptions().map_entry:
             items = []
             for number, item in enumerate(getattr(message, field.name), 1):
-                items.append(_json(as_document(item)))
+                items.append(_dump_json(as_document(item)))
                 if not number % ITEMS_A_PIECE:
                     yield
             value = f"[{','.join(items)}]"
         else:
-            value = _json(field_value(message, field))
-        fields.append(f"{_json(field.name)}:{value}")
+            value = _dump_json(field_value(message, field))
+        fields.append(f"{_dump_json(field.name)}:{value}")
     return f"{{{','.join(fields)}}}".encode()
 
 
 def read_body(message: Message, found: dict[str, Json]) -> None:
-    """Raises InvalidArgument rest.bad_body."""
+    """Fills the message from the JSON body. Raises InvalidArgument rest.bad_body."""
     _fill(message, found, "rest.bad_body", "the body")
 
 
 def read_query(message: Message, pairs: Iterable[tuple[str, str]]) -> None:
-    """Raises InvalidArgument rest.bad_query."""
-    found: dict[str, Any] = {}
+    """Fills the message from the query parameters. Raises InvalidArgument rest.bad_query."""
+    document: dict[str, Any] = {}
     fields = dict(_flatten(message.DESCRIPTOR.fields))
     for name, text in pairs:
-        field, parent = fields[name], found
+        field, parent = fields[name], document
         for part in name.split(".")[:-1]:
             parent = parent.setdefault(part, {})
-        value = _TRUTH.get(text, text) if field.type == FieldDescriptor.TYPE_BOOL else text
+        value = _BOOLEANS.get(text, text) if field.type == FieldDescriptor.TYPE_BOOL else text
         if field.is_repeated:
             parent.setdefault(field.name, []).append(value)
         else:
             parent[field.name] = value
-    _fill(message, found, "rest.bad_query", "the query")
+    _fill(message, document, "rest.bad_query", "the query")
 
 
 def read_path(message: Message, variables: Mapping[str, str]) -> None:
-    """Raises InvalidArgument rest.bad_path, also where the body names something else."""
+    """Fills the message from the path variables.
+
+    Raises InvalidArgument rest.bad_path if they are invalid or contradict the body.
+    """
     for name, text in variables.items():
         given = getattr(message, name)
         if given and str(given) != text:
@@ -138,13 +142,13 @@ def _flatten(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[str, Fie
             yield from _flatten(field.message_type.fields, f"{prefix}{field.name}.")
 
 
-def _rule(method: MethodDescriptor) -> Any:
-    """Its place in the REST API, without a pattern where only nodes and dwctl call it."""
+def _get_http_rule(method: MethodDescriptor) -> Any:
+    """Returns the method's HTTP annotation. It has no pattern if only nodes and dwctl call the method."""
     return method.GetOptions().Extensions[annotations_pb2.http]
 
 
-def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operation:
-    rule = _rule(method)
+def _build_operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operation:
+    rule = _get_http_rule(method)
     verb = rule.WhichOneof("pattern")
     template = Template(getattr(rule, verb))
     request, answer = method.input_type, method.output_type
@@ -162,7 +166,7 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
             f' Each line is `{{"result": {answer.name}}}`.'
             ' If the stream fails, the last line is `{"error": Problem}`.'
         )
-    access = METHODS[PREFIX + _short(method)]
+    access = METHODS[PREFIX + _get_short_name(method)]
     return Operation(
         name=words.replace(" ", "_"),
         method=verb.upper(),
@@ -193,16 +197,16 @@ def _operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> Operat
     )
 
 
-def _short(method: MethodDescriptor) -> str:
+def _get_short_name(method: MethodDescriptor) -> str:
     return f"{method.containing_service.name}/{method.name}"
 
 
-def _handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
+def _make_handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
     async def handle(exchange: Exchange) -> Reply:
         role, request = operator_role(exchange.bearer.role), message_factory.GetMessageClass(method.input_type)()
         try:
             exchange.refuse_idempotency_key()
-            if _rule(method).body:
+            if _get_http_rule(method).body:
                 read_body(request, await exchange.json_object(BODY_BYTES_MAX))
             else:
                 read_query(request, exchange.head.pairs)
@@ -211,11 +215,11 @@ def _handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
             await invoker.authorize(exchange.request, role, lambda: request)  # a refusal comes first
             raise
         await invoker.authorize(exchange.request, role, lambda: request)
-        behaviour = await implementation(invoker.servicers, _short(method))
+        behaviour = await implementation(invoker.servicers, _get_short_name(method))
         describe(exchange.request, request)
         await exchange.context.middleware.admit(exchange.request)
         if method.server_streaming:
-            lines = _lines(exchange, behaviour(request, None))
+            lines = _stream_lines(exchange, behaviour(request, None))
             with serving(exchange.context.middleware, exchange.request):
                 await anext(lines)
             return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
@@ -226,8 +230,11 @@ def _handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
     return handle
 
 
-async def _lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> AsyncGenerator[Buffer, None]:
-    """An empty piece once the first answer is there, then a line for each. What fails before that is raised."""
+async def _stream_lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> AsyncGenerator[Buffer, None]:
+    """Yields an empty chunk when the first response arrives, then one JSON line per response.
+
+    An error before the first response is raised. A later DwError becomes the last line.
+    """
     begun = False
     with calling(exchange.bearer.peer):
         async with aclosing(answers):
@@ -244,7 +251,7 @@ async def _lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> 
                 yield encode({"error": problem}) + b"\n"
 
 
-def _json(value: Any) -> str:
+def _dump_json(value: Any) -> str:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
 

@@ -1,9 +1,8 @@
-"""Predicts the effects of a node leaving: where its votes and data go, which failures are survived during and after the
-move, whether the data fits, and the reasons to refuse.
+"""Predicts the effects of a node leaving: where its votes and data go, and whether that is safe.
 
-A change is refused when it takes away what is promised: losses of nodes and devices that a profile survives now and
-promises to survive, the last zone but one, losses of voters, a survival goal, or space. `--force` overrides all of it
-but what could never come to an end: members that an operator pinned to the node.
+A departure is refused if it breaks a survival goal or needs more space than is free. It is also refused if it lowers
+the promised tolerance of node, device or voter failures, or ends the tolerance of a zone failure. `--force` overrides
+these refusals, but not those that would block the job forever, such as members pinned to the node.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from dwd.cluster.decommission.core.quorum import GroupChange
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 
 LISTED_MAX = 12
-"""Groups and devices named one by one; the rest is counted."""
+"""The most groups or devices that a plan lists by name. The rest are only counted."""
 
 
 @frozen
@@ -61,25 +60,28 @@ class Departure:
 
 
 def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor: NodeRow | None = None) -> Departure:
-    """`dead`: what it holds is rebuilt from others, not moved. `successor` takes its place, as far as it can."""
+    """Predicts the effects of removing `node`.
+
+    If `dead`, its data is rebuilt from other nodes instead of moved. `successor` replaces it as far as possible.
+    """
     changes = quorum.group_changes(facts, node.node)
     after = layout_without(facts, node.node, successor)
     if after is not None:
         facts = replace(facts, loads=predict_drain_conversions(facts.loads, after))
     movement = Movement(facts.layout, after, facts.loads) if facts.layout is not None and after is not None else None
     survivals = movement.survivals if movement is not None else ()
-    arrivals = _arrivals(facts, movement, node.node) if movement is not None else ()
-    before = _Before(facts, node.node, dead=dead)
+    arrivals = _estimate_arrivals(facts, movement, node.node) if movement is not None else ()
+    before = _CurrentTolerance(facts, node.node, dead=dead)
     refusals = [*quorum.refusals(facts, changes), *before.lowered(survivals), *broken_goals(facts, after, changes)]
     if facts.held_blocks and after is None:
         refusals.append("no other device accepts data")
     return Departure(
-        lines=tuple(_lines(facts, node, changes, before, survivals, dead=dead, successor=successor)),
-        estimates=tuple(_estimates(facts, arrivals, dead=dead)),
-        warnings=tuple(_warnings(facts, node, before, survivals, dead=dead, successor=successor)),
+        lines=tuple(_describe_plan(facts, node, changes, before, survivals, dead=dead, successor=successor)),
+        estimates=tuple(_describe_estimates(facts, arrivals, dead=dead)),
+        warnings=tuple(_list_warnings(facts, node, before, survivals, dead=dead, successor=successor)),
         refusals=tuple(refusals),
-        shortages=tuple(_space_shortages(facts, arrivals)),
-        blockers=tuple(_blockers(facts, node)),
+        shortages=tuple(_describe_shortages(facts, arrivals)),
+        blockers=tuple(_list_blockers(facts, node)),
         arrivals=arrivals,
         bytes=facts.held_bytes,
     )
@@ -99,24 +101,24 @@ def layout_without(facts: Facts, node: NodeId, successor: NodeRow | None = None)
     if previous is None:
         return plan_layout(staying, epoch=epoch)
     if successor is not None:
-        previous = _renamed(previous, node, [device for device in staying if device.node == successor.node])
+        previous = _substitute_devices(previous, node, [device for device in staying if device.node == successor.node])
     widths = tuple(load.profile.fragments for load in facts.loads)
     return plan_layout(staying, epoch=epoch, previous=previous, partitions=previous.partitions, held_for=widths)
 
 
-def _renamed(layout: Layout, gone: NodeId, arriving: Iterable[LayoutDevice]) -> Layout:
+def _substitute_devices(layout: Layout, gone: NodeId, arriving: Iterable[LayoutDevice]) -> Layout:
     """Returns the old layout with the successor's devices replacing the departing ones, matched by weight."""
     present = {device.device for device in layout.devices}
-    fresh = sorted((d for d in arriving if d.device not in present), key=lambda d: (-d.weight, d.device))
-    going = sorted((d for d in layout.devices if d.node == gone), key=lambda d: (-d.weight, d.device))
-    instead = {old.device: new for old, new in zip(going, fresh, strict=False)}
-    return replace(layout, devices=tuple(instead.get(device.device, device) for device in layout.devices))
+    new_devices = sorted((d for d in arriving if d.device not in present), key=lambda d: (-d.weight, d.device))
+    departing = sorted((d for d in layout.devices if d.node == gone), key=lambda d: (-d.weight, d.device))
+    replacements = {old.device: new for old, new in zip(departing, new_devices, strict=False)}
+    return replace(layout, devices=tuple(replacements.get(device.device, device) for device in layout.devices))
 
 
-# -- what speaks against it ----------------------------------------------------------------------------------------
+# -- refusals and warnings - ----------------------------------------------------------------------------------------
 
 
-class _Before:
+class _CurrentTolerance:
     """The current fault tolerance, without devices that are down: removing those costs nothing more."""
 
     def __init__(self, facts: Facts, node: NodeId, *, dead: bool) -> None:
@@ -135,28 +137,29 @@ class _Before:
         self.lost_nodes, self._lost_devices = len(down), len(away)
 
     def lowered(self, survivals: Iterable[Survival]) -> Iterator[str]:
-        for found in survivals:
-            before = found.before
+        """Yields a refusal for each way in which a profile would lose fault tolerance."""
+        for survival in survivals:
+            before = survival.before
             if before is None:
                 continue
-            name = found.profile.name
-            for level, now, then in (
-                ("nodes", before.nodes - self.lost_nodes, found.after.nodes),
-                ("devices", before.devices - self._lost_devices, found.after.devices),
+            name = survival.profile.name
+            for level, now, after in (
+                ("nodes", before.nodes - self.lost_nodes, survival.after.nodes),
+                ("devices", before.devices - self._lost_devices, survival.after.devices),
             ):
-                if then < min(now, found.profile.parity):
+                if after < min(now, survival.profile.parity):
                     yield (
-                        f"{name}: the number of {level} that can be lost would drop from {now} to {then} "
-                        f"(promised: {found.profile.parity})"
+                        f"{name}: the number of {level} that can be lost would drop from {now} to {after} "
+                        f"(promised: {survival.profile.parity})"
                     )
                     break
             if self._dead and self.lost_nodes > before.nodes:
                 yield f"{name}: some blocks may become unreadable without this node's devices"
-            if before.zones > 0 and found.after.zones == 0:
+            if before.zones > 0 and survival.after.zones == 0:
                 yield f"{name}: would no longer survive the loss of a zone"
 
 
-def _space_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[str]:
+def _describe_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[str]:
     for arrival in arrivals:
         if not arrival.fits and arrival.free is not None:
             yield (
@@ -165,7 +168,7 @@ def _space_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[str]
             )
 
 
-def _blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
+def _list_blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
     names = quorum.pinned(facts, node.node)
     if names:
         yield (
@@ -177,10 +180,10 @@ def _blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
         yield f"{node.name} is the last active node"
 
 
-def _warnings(
+def _list_warnings(
     facts: Facts,
     node: NodeRow,
-    before: _Before,
+    before: _CurrentTolerance,
     survivals: Iterable[Survival],
     *,
     dead: bool,
@@ -191,16 +194,16 @@ def _warnings(
             f"{node.name} is down, so its data will be rebuilt from other nodes; if it is permanently lost, "
             f"run `dwctl node remove {node.name}` or `dwctl node replace {node.name} NEW` instead"
         )
-    for other in before.others_down:
-        yield f"devices of {facts.name_of(other)} are down: their data does not count toward redundancy"
-    for other in before.failed_over:
-        yield f"{facts.name_of(other)} is failed over: its data does not count toward redundancy"
-    for found in survivals:
-        if found.during is not None and found.at_worst is not None:
-            yield from risk.stuck(found.profile.name, found.during, found.at_worst)
+    for other_node in before.others_down:
+        yield f"devices of {facts.name_of(other_node)} are down: their data does not count toward redundancy"
+    for other_node in before.failed_over:
+        yield f"{facts.name_of(other_node)} is failed over: its data does not count toward redundancy"
+    for survival in survivals:
+        if survival.during is not None and survival.at_worst is not None:
+            yield from risk.stuck(survival.profile.name, survival.during, survival.at_worst)
     if successor is not None and successor.domain != node.domain:
         yield (
-            f"{successor.name} is in {_place(successor)}, {node.name} in {_place(node)}: data will be spread "
+            f"{successor.name} is in {_locate(successor)}, {node.name} in {_locate(node)}: data will be spread "
             "over different failure domains"
         )
     unknown = sum(
@@ -210,25 +213,25 @@ def _warnings(
         yield f"{unknown} devices did not report their free space"
 
 
-def _place(row: NodeRow) -> str:
+def _locate(row: NodeRow) -> str:
     zone = f"zone {row.domain.zone}" if row.domain.zone else "no zone"
     return f"{zone}, rack {row.domain.rack}" if row.domain.rack else zone
 
 
-# -- what people read ----------------------------------------------------------------------------------------------
+# -- text of the plan ----------------------------------------------------------------------------------------------
 
 
-def _arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, ...]:
+def _estimate_arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, ...]:
     """Estimates what each remaining device receives. The layouts give the shares, assuming evenly spread blocks. They
     are scaled to what the rows place on the node, so they add up to the amount reported as moving.
     """
     if any(load.converted for load in facts.loads):
         return tuple(_estimate_growth(facts, movement))
-    given = sum(moved.bytes_out for moved in movement.devices if moved.node == node)
+    bytes_out = sum(moved.bytes_out for moved in movement.devices if moved.node == node)
     arrivals, before, taken = list[Arrival](), 0, 0
     for moved in movement.devices:
         before += moved.bytes_in
-        upto = before * facts.held_bytes // given if given else before
+        upto = before * facts.held_bytes // bytes_out if bytes_out else before
         if moved.bytes_in:
             free = facts.spaces[moved.device].free if moved.device in facts.spaces else None
             arrivals.append(Arrival(device=moved.device, node=moved.node, takes=upto - taken, free=free))
@@ -244,11 +247,11 @@ def _estimate_growth(facts: Facts, movement: Movement) -> Iterator[Arrival]:
             yield Arrival(device=moved.device, node=moved.node, takes=growth, free=space.free)
 
 
-def _lines(
+def _describe_plan(
     facts: Facts,
     node: NodeRow,
     changes: tuple[GroupChange, ...],
-    before: _Before,
+    before: _CurrentTolerance,
     survivals: Iterable[Survival],
     *,
     dead: bool,
@@ -257,37 +260,37 @@ def _lines(
     devices = len([view for view in facts.devices_of(node.node) if view.health is not DeviceHealth.LOST])
     verb = "will be marked as lost" if dead else "will be drained"
     groups = counted(len(changes), "group", commas=True)
-    yield f"{node.name} ({_place(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
+    yield f"{node.name} ({_locate(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
     if successor is not None:
-        yield f"{successor.name} ({_place(successor)}) replaces it"
+        yield f"{successor.name} ({_locate(successor)}) replaces it"
     voting = [change for change in changes if change.votes]
     for change in voting[:LISTED_MAX]:
-        heirs = ", ".join(facts.name_of(heir) for heir in change.takes_over)
-        told = f"{heirs} becomes a voter" if heirs else "no replacement voter"
+        new_voters = ", ".join(facts.name_of(voter) for voter in change.takes_over)
+        replacement = f"{new_voters} becomes a voter" if new_voters else "no replacement voter"
         after = quorum.voters(change.voters_after)
-        yield f"{group_label(change.group)}: {told}; {after} after, {change.voters_before} now"
+        yield f"{group_label(change.group)}: {replacement}; {after} after, {change.voters_before} now"
     if len(voting) > LISTED_MAX:
         yield f"and {len(voting) - LISTED_MAX} more groups"
-    for found in survivals:
-        if found.before is not None:
-            now = max(0, found.before.nodes - before.lost_nodes - len(before.failed_over))
-            meanwhile = min(now, found.after.nodes)
+    for survival in survivals:
+        if survival.before is not None:
+            now = max(0, survival.before.nodes - before.lost_nodes - len(before.failed_over))
+            meanwhile = min(now, survival.after.nodes)
             yield (
-                f"{found.profile.name}: node failures tolerated: {now} now, {meanwhile} while data moves, "
-                f"{found.after.nodes} after"
+                f"{survival.profile.name}: node failures tolerated: {now} now, {meanwhile} while data moves, "
+                f"{survival.after.nodes} after"
             )
 
 
-def _estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> Iterator[str]:
+def _describe_estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> Iterator[str]:
     verb = "will be rebuilt from other nodes" if dead else "will be moved"
     yield f"{format_bytes(facts.held_bytes)} in fragments of {counted(facts.held_blocks, 'block', commas=True)} {verb}"
     if any(not row.retired for row in facts.topology.layouts[:-1]):
         yield "blocks that are still moving from an earlier layout may tolerate less for now: see `dwctl status`"
     conversions = describe_conversions(facts.loads)
     yield from conversions
-    besides = sum(arrival.takes for arrival in arrivals) - facts.held_bytes
-    if besides > 0 and not conversions:
-        yield f"another {format_bytes(besides)} will move between the remaining devices to match the new layout"
+    extra_bytes = sum(arrival.takes for arrival in arrivals) - facts.held_bytes
+    if extra_bytes > 0 and not conversions:
+        yield f"another {format_bytes(extra_bytes)} will move between the remaining devices to match the new layout"
     for arrival in sorted(arrivals, key=lambda a: (-a.takes, a.device))[:LISTED_MAX]:
         left = "" if arrival.free is None else f", {format_bytes(max(0, arrival.free - arrival.takes))} free after"
         yield f"{facts.name_of(arrival.node)} {hex_id(arrival.device)}: receives {format_bytes(arrival.takes)}{left}"

@@ -30,7 +30,11 @@ def group_label(group: GroupId) -> str:
 
 @frozen
 class GroupFacts:
-    """`working`: members whose replica answers and is sound, as leader and nodes see it. `leader`: 0 for none."""
+    """The state of one Raft group.
+
+    `working` holds the members that the leader and the nodes see as responsive and healthy. `leader` is 0 if there is
+    none.
+    """
 
     group: GroupId
     leader: NodeId
@@ -57,8 +61,9 @@ class Space:
 
 @frozen
 class Facts:
-    """`spaces` lacks devices whose nodes did not answer; `held_*`: what rows place on the devices of the node in
-    question.
+    """A snapshot of the cluster, for planning a change to one node.
+
+    `spaces` omits devices whose nodes did not respond. `held_*` count what the metadata places on that node's devices.
     """
 
     topology: Topology

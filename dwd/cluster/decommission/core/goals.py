@@ -19,45 +19,51 @@ from dwd.meta.core.control.rows import NodeRow
 
 
 def node_domain(row: NodeRow, level: Goal) -> Hashable:
-    """Returns the domain that a node's votes fall with. It is named as `domain_of` names that of its devices."""
+    """Returns the node's failure domain at `level`, in the same form that `domain_of` uses for devices."""
     zone, rack = row.domain.zone, row.domain.rack
     return zone if level is Goal.ZONE else (zone, rack) if level is Goal.RACK else row.node
 
 
 def broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupChange]) -> Iterator[str]:
-    """Yields a sentence for each goal that would not be kept afterwards, by what is stored or what would be written."""
+    """Yields a sentence for each survival goal that the departure would break, for existing or new data."""
     rows = {row.node: row for row in facts.topology.nodes}
     for policy, bucket in facts.goals.items():
         goal = policy.goal
-        if after is not None and (scheme := _unsafe_scheme(policy, facts.topology, facts.layout, after)):
-            yield f"{_promise(bucket, goal)} its {scheme} blocks would not"
-        stopped = (one.name for one in changes if goal is not Goal.DEVICE and _stops(one.voting_after, rows, goal))
+        if after is not None and (scheme := _find_unsafe_scheme(policy, facts.topology, facts.layout, after)):
+            yield f"{_describe_goal(bucket, goal)} its {scheme} blocks would not"
+        stopped = (
+            change.name
+            for change in changes
+            if goal is not Goal.DEVICE and _can_lose_quorum(change.voting_after, rows, goal)
+        )
         if name := next(stopped, ""):
-            yield f"{_promise(bucket, goal)} the quorum of {name} would not"
+            yield f"{_describe_goal(bucket, goal)} the quorum of {name} would not"
 
 
 def goals_lost(policies: Mapping[Policy, str], topology: Topology, before: Layout, after: Layout) -> Iterator[str]:
     """Yields a sentence for each goal that one layout keeps and the next does not. `policies` name a bucket each."""
     for policy, bucket in policies.items():
-        if policy.goal is Goal.NONE or _unsafe_scheme(policy, topology, None, before):
+        if policy.goal is Goal.NONE or _find_unsafe_scheme(policy, topology, None, before):
             continue
-        if scheme := _unsafe_scheme(policy, topology, before, after):
-            yield f"{_promise(bucket, policy.goal)} its {scheme} blocks would not"
+        if scheme := _find_unsafe_scheme(policy, topology, before, after):
+            yield f"{_describe_goal(bucket, policy.goal)} its {scheme} blocks would not"
 
 
-def _unsafe_scheme(policy: Policy, topology: Topology, before: Layout | None, after: Layout) -> str:
+def _find_unsafe_scheme(policy: Policy, topology: Topology, before: Layout | None, after: Layout) -> str:
     domains = domains_by_device(after.devices, policy.goal)
-    for stored in dict.fromkeys(choice_on(policy, one, topology).profile for one in (before, after) if one is not None):
+    for stored in dict.fromkeys(
+        choice_on(policy, layout, topology).profile for layout in (before, after) if layout is not None
+    ):
         profile = choose_required_profile(stored, policy, layout_domains(after), TIER.of(topology)) or stored
         if max(fragment_losses(after, profile.fragments, domains).then.values()) > profile.parity:
             return str(profile.scheme)
     return ""
 
 
-def _promise(bucket: str, goal: Goal) -> str:
+def _describe_goal(bucket: str, goal: Goal) -> str:
     return f"bucket {bucket} must survive the loss of a {goal}, but"
 
 
-def _stops(voters: Collection[NodeId], rows: Mapping[NodeId, NodeRow], level: Goal) -> bool:
+def _can_lose_quorum(voters: Collection[NodeId], rows: Mapping[NodeId, NodeRow], level: Goal) -> bool:
     fullest = max(Counter(node_domain(rows[node], level) for node in voters).values(), default=0)
     return len(voters) - fullest <= len(voters) // 2

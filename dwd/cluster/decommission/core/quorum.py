@@ -16,15 +16,16 @@ from dwd.meta.core.membership import LOSSES_DEFAULT, pin_of, wanted
 
 @frozen
 class GroupChange:
-    """A group in which the node is a member. `survived_*`: voters that may be lost from those that work; negative
-    where they are no quorum.
+    """The effect of a node's departure on one of its groups.
+
+    `survived_*` is how many working voters may fail. It is negative if they are already fewer than a quorum.
     """
 
     group: GroupId
     name: str
     votes: bool
     takes_over: tuple[NodeId, ...]
-    """Voters that are none now."""
+    """The nodes that become voters."""
     voting_after: frozenset[NodeId]
     voters_before: int
     voters_after: int
@@ -49,7 +50,7 @@ def _with_standing(topology: Topology, node: NodeId, standing: NodeStanding) -> 
 
 
 def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFacts, node: NodeId) -> GroupChange:
-    """The baseline is the safer of the current and the intended members with the node, as votes may be moving."""
+    """Predicts one group's change. As votes may be moving, the baseline is the safer of current and target voters."""
     before = group.voters
     ideal = frozenset(wanted(present, group.group, group.configuration).voting)
     after = frozenset(wanted(drained, group.group, group.configuration).voting)
@@ -61,25 +62,30 @@ def _change(facts: Facts, present: Topology, drained: Topology, group: GroupFact
         voting_after=after,
         voters_before=len(before),
         voters_after=len(after),
-        survived_before=max(_survived(before, group.working & before), _survived(ideal, facts.up(ideal))),
-        survived_after=_survived(after, facts.up(after)),
+        survived_before=max(
+            _count_spare_voters(before, group.working & before), _count_spare_voters(ideal, facts.up(ideal))
+        ),
+        survived_after=_count_spare_voters(after, facts.up(after)),
     )
 
 
-def _survived(voters: Collection[NodeId], working: Collection[NodeId]) -> int:
+def _count_spare_voters(voters: Collection[NodeId], working: Collection[NodeId]) -> int:
     return len(working) - (len(voters) // 2 + 1)
 
 
 def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
-    """Reports groups that would survive less than both now and LOSSES_DEFAULT. Similar groups share a sentence."""
-    told: dict[str, list[str]] = {}
-    off = facts.failed_over()
+    """Reports leaderless groups, and those whose fault tolerance would drop to below LOSSES_DEFAULT.
+
+    Groups with the same problem share a sentence.
+    """
+    groups_by_problem: dict[str, list[str]] = {}
+    failed_over = facts.failed_over()
     working = {group.group: group.working & group.voters for group in facts.groups}
     for change in changes:
         if change.survived_after >= min(change.survived_before, LOSSES_DEFAULT):
-            going = off & change.voting_after
+            going = failed_over & change.voting_after
             left = change.survived_after - len(going)
-            now = len(working[change.group] - off) - (change.voters_before // 2 + 1)
+            now = len(working[change.group] - failed_over) - (change.voters_before // 2 + 1)
             if not going or left >= min(now, LOSSES_DEFAULT):
                 continue
             outcome = "have no quorum" if left < 0 else f"survive the loss of {voters(left)} instead of {now}"
@@ -91,14 +97,14 @@ def refusals(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
                 f"would survive the loss of {voters(change.survived_after)} instead of {change.survived_before}"
                 f" ({voters(change.voters_after)} instead of {change.voters_before})"
             )
-        told.setdefault(text, []).append(change.name)
+        groups_by_problem.setdefault(text, []).append(change.name)
     leaderless = [group.name for group in facts.groups if not group.leader]
-    found = [f"{listed(names)} {text}" for text, names in told.items()]
-    return (*found, *([f"groups without a leader: {listed(leaderless)}"] if leaderless else []))
+    sentences = [f"{listed(names)} {text}" for text, names in groups_by_problem.items()]
+    return (*sentences, *([f"groups without a leader: {listed(leaderless)}"] if leaderless else []))
 
 
 def pinned(facts: Facts, node: NodeId) -> tuple[str, ...]:
-    """Groups whose members an operator named, this node among them: nobody moves those."""
+    """Returns the groups in which an operator pinned this node as a member. Pinned members never move automatically."""
     pins = ((group.name, pin_of(facts.topology, group.group)) for group in facts.groups)
     return tuple(name for name, pin in pins if pin is not None and node in pin.roles)
 

@@ -1,4 +1,4 @@
-"""Which certificates nodes have and whom they trust, asked over gRPC: what rotating the authority waits for."""
+"""Fetches each node's certificate issuer and trusted CAs over gRPC, so that a CA rotation can wait for them."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ NODE_SECONDS = 5.0
 
 @frozen
 class Held:
-    """Authorities by name: the one that signed the node's certificate, and those the node trusts."""
+    """The names of the CA that signed a node's certificate, and of the CAs that the node trusts."""
 
     issuer: str
     trusted: frozenset[str]
 
 
 class GrpcCertificates:
-    """`dwd.node.identity.authority_job.Certificates`."""
+    """Implements `dwd.node.identity.authority_job.Certificates`."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels
 
     async def held(self, node: NodeId) -> Held:
-        """Raises DwError when the node does not answer in time."""
+        """Returns the node's issuer and trusted CAs. Raises DwError if the node does not respond in time."""
         stub = admin_pb2_grpc.AdminStub(self._channels.to(node))
         reply = await call(stub.NodeStatus, admin_pb2.NodeStatusRequest(), seconds=NODE_SECONDS, mutation=False)
-        found = reply.node.certificate
-        return Held(issuer=found.issuer, trusted=frozenset(found.trusted))
+        certificate = reply.node.certificate
+        return Held(issuer=certificate.issuer, trusted=frozenset(certificate.trusted))

@@ -1,4 +1,4 @@
-"""Devices of all nodes, asked over gRPC."""
+"""Lists and scrubs the devices of all nodes over gRPC."""
 
 from __future__ import annotations
 
@@ -17,9 +17,7 @@ SERVING = frozenset({"active", "draining", "read_only"})
 
 
 class GrpcDeviceFleet:
-    """`dwd.cluster.decommission.device_facts.DeviceFleet`. The list is asked of this node, over the wire as of any
-    other.
-    """
+    """Implements `dwd.cluster.decommission.device_facts.DeviceFleet`. It lists devices through this node's own API."""
 
     def __init__(self, node: NodeId, channels: Channels) -> None:
         self._node = node
@@ -28,7 +26,7 @@ class GrpcDeviceFleet:
     async def devices(self, order: str) -> Mapping[DeviceId, ScrubProgress]:
         stub = devices_pb2_grpc.DevicesStub(self._channels.to(self._node))
         reply = await call(stub.ListDevices, pb.ListDevicesRequest(), seconds=LIST_SECONDS, mutation=False)
-        return {DeviceId(parse_hex_id(device.id)): _progress(device, order) for device in reply.devices}
+        return {DeviceId(parse_hex_id(device.id)): _decode_progress(device, order) for device in reply.devices}
 
     async def order_scrub(
         self, node: NodeId, order: str, devices: Collection[DeviceId], *, full_speed: bool, cancel: bool = False
@@ -40,14 +38,14 @@ class GrpcDeviceFleet:
         await call(stub.OrderScrub, request, seconds=ORDER_SECONDS, mutation=True)
 
 
-def _progress(told: pb.Device, order: str) -> ScrubProgress:
-    scrub = told.scrub
+def _decode_progress(device: pb.Device, order: str) -> ScrubProgress:
+    scrub = device.scrub
     finished = bool(order) and scrub.last_order == order
     return ScrubProgress(
-        device=DeviceId(parse_hex_id(told.id)),
-        node=NodeId(parse_hex_id(told.node)),
-        answered=told.answered and told.state in SERVING,
-        used_bytes=told.used_bytes,
+        device=DeviceId(parse_hex_id(device.id)),
+        node=NodeId(parse_hex_id(device.node)),
+        answered=device.answered and device.state in SERVING,
+        used_bytes=device.used_bytes,
         order=order if finished or scrub.order == order else "",
         done=finished,
         done_bytes=scrub.last_bytes if finished else scrub.done_bytes,

@@ -1,4 +1,4 @@
-"""The groups and devices of all nodes, asked over gRPC: what `dwctl raft status` and `cluster status` show."""
+"""Fetches the state of all groups and devices over gRPC, as `dwctl raft status` and `cluster status` do."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SOUND = frozenset({"leader", "replicate", "probe", "snapshot"})
 
 
 class GrpcFleet:
-    """`dwd.cluster.decommission.gather.Fleet`. Groups are asked of this node, over the wire as of any other."""
+    """Implements `dwd.cluster.decommission.gather.Fleet`. It lists groups through this node's own API."""
 
     def __init__(self, node: NodeId, channels: Channels, view: ControlView) -> None:
         self._node = node
@@ -33,7 +33,7 @@ class GrpcFleet:
         stub = consensus_pb2_grpc.ConsensusStub(self._channels.to(self._node))
         request = consensus_pb2.RaftStatusRequest()
         reply = await call(stub.RaftStatus, request, seconds=GROUPS_SECONDS, mutation=False)
-        return tuple(_group(group) for group in reply.groups)
+        return tuple(_decode_group(group) for group in reply.groups)
 
     async def troubles(self) -> tuple[str, ...]:
         stub = admin_pb2_grpc.AdminStub(self._channels.to(self._node))
@@ -56,7 +56,7 @@ class GrpcFleet:
         }
 
 
-def _group(told: consensus_pb2.RaftGroup) -> GroupFacts:
+def _decode_group(message: consensus_pb2.RaftGroup) -> GroupFacts:
     members = tuple(
         Member(
             node=NodeId(parse_hex_id(member.node)),
@@ -64,11 +64,11 @@ def _group(told: consensus_pb2.RaftGroup) -> GroupFacts:
             role=MemberRole[member.role.upper()],
             priority=member.priority,
         )
-        for member in told.members
+        for member in message.members
     )
     return GroupFacts(
-        group=GroupId(told.group),
-        leader=NodeId(parse_hex_id(told.leader)) if told.leader else NodeId(0),
+        group=GroupId(message.group),
+        leader=NodeId(parse_hex_id(message.leader)) if message.leader else NodeId(0),
         configuration=Configuration(members=members),
-        working=frozenset(NodeId(parse_hex_id(m.node)) for m in told.members if m.state in SOUND),
+        working=frozenset(NodeId(parse_hex_id(m.node)) for m in message.members if m.state in SOUND),
     )

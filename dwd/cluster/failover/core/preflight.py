@@ -33,7 +33,7 @@ from dwd.meta.core.control.lookup import node_name
 
 @frozen
 class Preflight:
-    """`proofs` stay the same from one look to the next, and `estimates` change with traffic.
+    """The result of the safety checks. `proofs` are stable between calls, and `estimates` change with traffic.
 
     Force overrides `refusals`, and never `blockers`.
     """
@@ -46,45 +46,49 @@ class Preflight:
 
 
 def preflight(picture: SurvivalSnapshot, going: Collection[NodeId], policies: Mapping[Policy, str]) -> Preflight:
-    """`policies` holds those of all buckets, each with the name of one that has it."""
+    """Checks that the nodes in `going` can be shut down. `policies` maps each policy in use to one of its buckets."""
     off = {*going, *absences(picture.topology, AbsenceKind.FAILOVER)}
-    outlook = LossAnalysis(picture, without=off)
-    cost = outlook.now()
-    room = {view.device: picture.spaces[view.device].free for view in outlook.devices if view.device in picture.spaces}
-    domains = device_domains([view for view in outlook.devices if view.placed and room.get(view.device)])
-    writes = list(_writes(picture, policies, domains))
+    analysis = LossAnalysis(picture, without=off)
+    cost = analysis.now()
+    free_bytes = {
+        view.device: picture.spaces[view.device].free for view in analysis.devices if view.device in picture.spaces
+    }
+    domains = device_domains([view for view in analysis.devices if view.placed and free_bytes.get(view.device)])
+    writes = list(_predict_writes(picture, policies, domains))
     serving = len(LossAnalysis(picture, without=off.difference(going)).nodes)
     return Preflight(
         proofs=(
             f"metadata: every group keeps its quorum, with {counted(cost.votes_spare or 0, 'vote')} to spare",
             "data: every stored block stays readable",
             *dict.fromkeys(f"writes: {text}" for text, possible in writes if possible),
-            f"clients: {len(outlook.nodes)} of {counted(serving, 'node')} continue serving",
+            f"clients: {len(analysis.nodes)} of {counted(serving, 'node')} continue serving",
         ),
-        estimates=tuple(_estimates(cost, serving, len(outlook.nodes), sum(room.values()))),
+        estimates=tuple(_list_estimates(cost, serving, len(analysis.nodes), sum(free_bytes.values()))),
         warnings=("one more failure may stop the cluster until the failover is reverted",)
         if cost.votes_spare == 0
         else (),
         refusals=(*(text for text, possible in writes if not possible), *picture.stock.doubts()),
-        blockers=tuple(_blockers(outlook, cost, going)),
+        blockers=tuple(_list_blockers(analysis, cost, going)),
     )
 
 
-def _blockers(outlook: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> Iterator[str]:
-    picture = outlook.picture
-    if not outlook.nodes:
+def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> Iterator[str]:
+    snapshot = analysis.picture
+    if not analysis.nodes:
         yield "no node would be left to serve clients"
         return
     if cost.stopped:
-        before = set(absences(picture.topology, AbsenceKind.FAILOVER)).difference(going)
-        names = first_few(sorted(node_name(picture.topology, node) for node in before))
-        yield f"{_groups(cost.stopped)} would have no quorum" + (f" (already failed over: {names})" if before else "")
-    takers = eligible_nodes(picture.topology).difference(going)
-    led = (one for one in picture.groups if one.leader in going and one.group not in cost.stopped)
-    if heirless := [one.group for one in led if not successors(one, takers)]:
-        yield f"no other voter could lead {_groups(heirless)}"
-    if changing := [one.group for one in picture.groups if one.configuration.is_joint]:
-        yield f"a voter change is in progress in {_groups(changing)}"
+        before = set(absences(snapshot.topology, AbsenceKind.FAILOVER)).difference(going)
+        names = first_few(sorted(node_name(snapshot.topology, node) for node in before))
+        yield f"{_name_groups(cost.stopped)} would have no quorum" + (
+            f" (already failed over: {names})" if before else ""
+        )
+    eligible = eligible_nodes(snapshot.topology).difference(going)
+    led = (group for group in snapshot.groups if group.leader in going and group.group not in cost.stopped)
+    if no_successor := [group.group for group in led if not successors(group, eligible)]:
+        yield f"no other voter could lead {_name_groups(no_successor)}"
+    if changing := [group.group for group in snapshot.groups if group.configuration.is_joint]:
+        yield f"a voter change is in progress in {_name_groups(changing)}"
     if cost.unreadable:
         yield (
             f"blocks with profile {', '.join(cost.unreadable)} would be unreadable: "
@@ -92,22 +96,31 @@ def _blockers(outlook: LossAnalysis, cost: Cost, going: Collection[NodeId]) -> I
         )
 
 
-def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains) -> Iterator[tuple[str, bool]]:
+def _predict_writes(
+    snapshot: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains
+) -> Iterator[tuple[str, bool]]:
     """Yields how each policy would be written on the domains that have space, and whether it could be at all."""
-    if picture.layout is None:
+    if snapshot.layout is None:
         return
-    for policy, bucket in sorted(policies.items(), key=lambda one: one[1]):
-        wanted = choice_on(policy, picture.layout, picture.topology).profile
+    for policy, bucket in sorted(policies.items(), key=lambda item: item[1]):
+        wanted = choice_on(policy, snapshot.layout, snapshot.topology).profile
         goal = Goal.NONE if policy.allow_fallback else policy.goal
-        ways = (wanted, *stand_ins(wanted))
-        whole = next((way for way in ways if not shortfall(way, domains) and profile_keeps(goal, way, domains)), None)
-        if whole is not None:
+        profiles = (wanted, *stand_ins(wanted))
+        usable = next(
+            (
+                profile
+                for profile in profiles
+                if not shortfall(profile, domains) and profile_keeps(goal, profile, domains)
+            ),
+            None,
+        )
+        if usable is not None:
             yield (
-                f"{wanted.scheme} is written {'normally' if whole is wanted else f'temporarily as {whole.scheme}'}",
+                f"{wanted.scheme} is written {'normally' if usable is wanted else f'temporarily as {usable.scheme}'}",
                 True,
             )
         elif (
-            ways[-1].kind is Kind.COPIES
+            profiles[-1].kind is Kind.COPIES
             and all(keeps(g, domains, data=1, parity=1) for g in (Goal.NODE, goal))
             and domains.nodes > 1
         ):
@@ -116,7 +129,7 @@ def _writes(picture: SurvivalSnapshot, policies: Mapping[Policy, str], domains: 
             yield f"bucket {bucket} would be unwritable; free space is left only on: {domains}", False
 
 
-def _estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:
+def _list_estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:
     if cost.fragments_spare is not None:
         yield f"the least redundant block has {counted(cost.fragments_spare, 'fragment')} to spare"
     if left:
@@ -126,5 +139,5 @@ def _estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:
         )
 
 
-def _groups(groups: Collection[GroupId]) -> str:
+def _name_groups(groups: Collection[GroupId]) -> str:
     return listed([group_name(group) for group in groups])

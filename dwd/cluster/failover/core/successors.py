@@ -1,4 +1,4 @@
-"""Chooses who takes over leaderships. The balancer's own planner does it, so that the balancer leaves them there."""
+"""Chooses new leaders for groups. It uses the balancer's planner, so that the balancer does not undo the moves."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
 def successors(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:
     """Returns the other voters that could lead the group now, each with its priority."""
     return {
-        one.node: one.priority
-        for one in group.configuration.members
-        if one.role is MemberRole.VOTER
-        and one.priority > 0
-        and one.node != group.leader
-        and one.node in group.working
-        and one.node in takers
+        member.node: member.priority
+        for member in group.configuration.members
+        if member.role is MemberRole.VOTER
+        and member.priority > 0
+        and member.node != group.leader
+        and member.node in group.working
+        and member.node in takers
     }
 
 
 def best_successors(group: GroupFacts, takers: Collection[NodeId]) -> tuple[NodeId, ...]:
     """Returns the successors of the highest priority. Any other would pass the group on to one of them."""
-    found = successors(group, takers)
-    return tuple(node for node, priority in found.items() if priority == max(found.values()))
+    priorities = successors(group, takers)
+    return tuple(node for node, priority in priorities.items() if priority == max(priorities.values()))
 
 
 def priority_of(group: GroupFacts, node: NodeId) -> int:
@@ -50,11 +50,11 @@ def moves_away(groups: Sequence[GroupFacts], going: Collection[NodeId], takers: 
     """Returns the next moves off the departing nodes, each to the successor that leads the fewest groups."""
     takers = takers.difference(going)
     staying = {group.group for group in groups if group.leader not in going}
-    return plan_moves(_led(groups, takers), takers=takers, resting=staying, moves_max=MOVES_MAX)
+    return plan_moves(_group_by_leader(groups, takers), takers=takers, resting=staying, moves_max=MOVES_MAX)
 
 
 def moves_back(groups: Sequence[GroupFacts], coming: Collection[NodeId], takers: frozenset[NodeId]) -> tuple[Move, ...]:
-    """Returns the next moves that give the nodes that return their share."""
+    """Returns the next moves that give the returning nodes their share of leaderships."""
     wanted = {
         group.group
         for group in groups
@@ -64,11 +64,11 @@ def moves_back(groups: Sequence[GroupFacts], coming: Collection[NodeId], takers:
         )
     }
     others = {group.group for group in groups} - wanted
-    moves = plan_moves(_led(groups, takers), takers=takers, resting=others, moves_max=MOVES_MAX)
+    moves = plan_moves(_group_by_leader(groups, takers), takers=takers, resting=others, moves_max=MOVES_MAX)
     return tuple(move for move in moves if move.target in coming)
 
 
-def _led(groups: Sequence[GroupFacts], takers: Collection[NodeId]) -> dict[NodeId, Leading]:
+def _group_by_leader(groups: Sequence[GroupFacts], takers: Collection[NodeId]) -> dict[NodeId, Leading]:
     led: dict[NodeId, list[LedGroup]] = {node: [] for node in takers}
     for group in groups:
         if group.leader:

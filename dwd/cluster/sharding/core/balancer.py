@@ -33,10 +33,12 @@ from dwd.meta.core.control.queries import Topology
 SPLITS_LOOKED_AT = 8
 SHARDS_A_NODE_MAX = 64
 REST_WINDOWS = 10
-"""A shard is left alone so long after a job was started for it or refused. A job that fails is not tried at once."""
+"""The cooldown of a shard after a job for it was started or refused, so that a failed job is not retried at once."""
 LOOK_AGAIN_WINDOWS = 3
-"""A shard that no split helps is passed over so long, which gives other shards their turn. So is one after a job
-has worked on it, while the load of that work fades."""
+"""The cooldown of a shard that no split would help, which gives other shards a turn.
+
+It also applies after a job, while the load of that job fades.
+"""
 _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 
 
@@ -51,7 +53,7 @@ class Situation:
     ledger: ChangeBudget
     job: str = ""
     concerned: Collection[GroupId] = ()
-    """The shards that live jobs work on. Their load is in part that work's."""
+    """The shards that live jobs work on. The jobs cause part of their load."""
     backup: str = ""
     """The job of a backup that is making progress. A split sets it back to its last checkpoint."""
 
@@ -60,20 +62,20 @@ class ShardBalancer:
     """In each window, call `observe`, then `keys_wanted`, then `decide` with those keys."""
 
     def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
-        """`seasons` are what an earlier control leader had learnt."""
+        """Starts from `seasons`, the seasonal load patterns that an earlier control leader learned."""
         self._inherited = dict(seasons or {})
         self._windows = 0
         self.watches: dict[GroupId, Watch] = {}
-        """They stand in the order of keys."""
+        """The load history of each shard, in key order."""
 
     def observe(self, seen: Situation) -> None:
-        """Takes note of one window. A shard whose leader did not answer is passed over."""
+        """Records one window of measurements. Skips shards whose leader did not respond."""
         before, self.watches = self.watches, {}
         former = list(before.values())
         for shard, right in zip_longest(seen.shards, seen.shards[1:]):
             watch = before.get(shard.group)
             if watch is None:
-                seasons = self._inherited.pop(shard.group, None) or _seasons_from(former, shard)
+                seasons = self._inherited.pop(shard.group, None) or _inherit_seasons(former, shard)
                 watch = Watch(shard, seasons, seen.rules)
             elif watch.forecaster.window_seconds != seen.rules.window_seconds:
                 watch = Watch(shard, watch.forecaster.seasons, seen.rules)
@@ -85,21 +87,23 @@ class ShardBalancer:
         self._windows += 1
 
     def keys_wanted(self, seen: Situation) -> tuple[ShardFacts, ...]:
-        """Returns the shards that call for a split most."""
+        """Returns the shards that most need a split. `decide` needs their key samples."""
         criteria = seen.rules.criteria
         if criteria is None or seen.rules.paused:
             return ()
-        calling = [one for one in self._free(seen) if calls_for_split(one, self.watches[one.group], criteria)]
-        return tuple(sorted(calling, key=lambda one: -seen.rules.pressure(one).share)[:SPLITS_LOOKED_AT])
+        overloaded = [
+            shard for shard in self._list_eligible(seen) if calls_for_split(shard, self.watches[shard.group], criteria)
+        ]
+        return tuple(sorted(overloaded, key=lambda shard: -seen.rules.pressure(shard).share)[:SPLITS_LOOKED_AT])
 
     def decide(self, seen: Situation, keys: Mapping[GroupId, KeyLoad]) -> tuple[Decision, ...]:
-        """Returns what is newly held back, and last the one action to take, if there is one."""
+        """Returns the newly deferred decisions, followed by the one action to take, if any."""
         criteria = seen.rules.criteria
         if criteria is None or seen.rules.paused:
             return ()
         decisions: list[Decision] = []
-        for wish in self._candidates(seen, keys, criteria):
-            decision, watch = _checked(wish, seen), self.watches[wish.shard]
+        for proposal in self._propose_actions(seen, keys, criteria):
+            decision, watch = _apply_limits(proposal, seen), self.watches[proposal.shard]
             if decision.held is None:
                 watch.rest = REST_WINDOWS
                 watch.told.clear()
@@ -111,20 +115,22 @@ class ShardBalancer:
                 watch.rest = LOOK_AGAIN_WINDOWS
         return tuple(decisions)
 
-    def _candidates(self, seen: Situation, keys: Mapping[GroupId, KeyLoad], criteria: Criteria) -> Iterator[Decision]:
+    def _propose_actions(
+        self, seen: Situation, keys: Mapping[GroupId, KeyLoad], criteria: Criteria
+    ) -> Iterator[Decision]:
         for shard in self.keys_wanted(seen):
             if shard.group in keys:
                 yield split_of(shard, self.watches[shard.group], keys[shard.group], seen.rules, criteria)
-        if merge := self._merge(seen, criteria):
+        if merge := self._propose_merge(seen, criteria):
             yield merge
-        if self._windows >= criteria.hot_windows and not seen.job and (move := self._move(seen, criteria)):
+        if self._windows >= criteria.hot_windows and not seen.job and (move := self._propose_move(seen, criteria)):
             yield move
 
-    def _free(self, seen: Situation) -> list[ShardFacts]:
+    def _list_eligible(self, seen: Situation) -> list[ShardFacts]:
         return [shard for shard in seen.shards if shard.leader and not self.watches[shard.group].rest]
 
-    def _merge(self, seen: Situation, criteria: Criteria) -> Decision | None:
-        free = {shard.group for shard in self._free(seen)}
+    def _propose_merge(self, seen: Situation, criteria: Criteria) -> Decision | None:
+        free = {shard.group for shard in self._list_eligible(seen)}
         cold = seen.rules.operations_limit * criteria.merge_below / criteria.split_at
         for left, right in pairwise(seen.shards):
             watches = self.watches[left.group], self.watches[right.group]
@@ -148,7 +154,7 @@ class ShardBalancer:
             )
         return None
 
-    def _move(self, seen: Situation, criteria: Criteria) -> Decision | None:
+    def _propose_move(self, seen: Situation, criteria: Criteria) -> Decision | None:
         if not all(shard.leader for shard in seen.shards):
             return None  # nobody knows how many replicas each node has
         move = next_move(
@@ -160,11 +166,11 @@ class ShardBalancer:
         )
         if move is None:
             return None
-        source, target = (node_name(seen.topology, one.node) for one in (move.source, move.target))
+        source, target = (node_name(seen.topology, holding.node) for holding in (move.source, move.target))
         return Decision(
             shard=move.shard.group,
             action=Action.MOVE,
-            seen=f"{source} has {_carried(move.source)}; {target} has {_carried(move.target)}",
+            seen=f"{source} has {_describe_load(move.source)}; {target} has {_describe_load(move.target)}",
             considered=("moving this replica balances their load best and keeps the shard's zone spread",),
             arguments={"shard": str(move.shard.group), "from": source, "to": target},
             aim=f"move from {source} to {target}",
@@ -173,41 +179,41 @@ class ShardBalancer:
         )
 
 
-def _checked(wish: Decision, seen: Situation) -> Decision:
+def _apply_limits(proposal: Decision, state: Situation) -> Decision:
     """Checks a proposed action against the cluster-wide limits."""
-    rules, ledger = seen.rules, seen.ledger
-    if wish.held:
-        return wish
-    if wish.action is Action.SPLIT and len(seen.shards) >= SHARDS_A_NODE_MAX * len(seen.topology.nodes):
-        return wish.noting(f"the limit of {SHARDS_A_NODE_MAX} shards per node is reached; add nodes", Hold.TOO_MANY)
-    if in_the_way := _job_in_the_way(wish, seen):
-        return wish.noting(in_the_way, Hold.OTHER_JOB)
-    if wish.keeps_gap and (left := ledger.gap_left_seconds(seen.now_ms, rules.gap_seconds)):
-        return wish.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
-    budget = daily_budget(sum(shard.objects for shard in seen.shards), rules.budget_share)
-    keys = counted(wish.keys, "key", commas=True)
-    spending = f"moves about {keys}; {ledger.spent(seen.now_ms):,} of the daily budget of {budget:,} used"
-    if not ledger.allows(wish.keys, budget, seen.now_ms):
-        return wish.noting(spending, Hold.BUDGET)
-    return wish.noting(spending, Hold.DRY_RUN if rules.dry_run else None)
+    rules, ledger = state.rules, state.ledger
+    if proposal.held:
+        return proposal
+    if proposal.action is Action.SPLIT and len(state.shards) >= SHARDS_A_NODE_MAX * len(state.topology.nodes):
+        return proposal.noting(f"the limit of {SHARDS_A_NODE_MAX} shards per node is reached; add nodes", Hold.TOO_MANY)
+    if in_the_way := _describe_blocking_job(proposal, state):
+        return proposal.noting(in_the_way, Hold.OTHER_JOB)
+    if proposal.keeps_gap and (left := ledger.gap_left_seconds(state.now_ms, rules.gap_seconds)):
+        return proposal.noting(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
+    budget = daily_budget(sum(shard.objects for shard in state.shards), rules.budget_share)
+    keys = counted(proposal.keys, "key", commas=True)
+    spending = f"moves about {keys}; {ledger.spent(state.now_ms):,} of the daily budget of {budget:,} used"
+    if not ledger.allows(proposal.keys, budget, state.now_ms):
+        return proposal.noting(spending, Hold.BUDGET)
+    return proposal.noting(spending, Hold.DRY_RUN if rules.dry_run else None)
 
 
-def _job_in_the_way(wish: Decision, seen: Situation) -> str:
+def _describe_blocking_job(proposal: Decision, state: Situation) -> str:
     """Returns why the proposed action must wait for a job, or an empty string."""
-    if seen.job:
-        return f"job {seen.job} is in progress"
-    if seen.backup and wish.action is Action.SPLIT:
-        return f"a split would delay backup job {seen.backup}"
+    if state.job:
+        return f"job {state.job} is in progress"
+    if state.backup and proposal.action is Action.SPLIT:
+        return f"a split would delay backup job {state.backup}"
     return ""
 
 
-def _seasons_from(former: Sequence[Watch], shard: ShardFacts) -> Seasons:
+def _inherit_seasons(former: Sequence[Watch], shard: ShardFacts) -> Seasons:
     """Returns the seasons of the shard that held this one's first key before."""
     if not former:
         return Seasons()
-    at = bisect_right(former, shard.start, key=lambda watch: watch.start) - 1
-    return former[at].forecaster.seasons.for_other_shard()
+    index = bisect_right(former, shard.start, key=lambda watch: watch.start) - 1
+    return former[index].forecaster.seasons.for_other_shard()
 
 
-def _carried(holding: Holding) -> str:
+def _describe_load(holding: Holding) -> str:
     return f"{counted(holding.replicas, 'replica')} with {holding.operations:,.0f} operations/s"

@@ -1,4 +1,4 @@
-"""The modes of sharding and their criteria. This one table stands in the docs and in `dwctl shard mode explain`."""
+"""The sharding modes and their criteria. The docs and `dwctl shard mode explain` show this same table."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from enum import StrEnum
 from dwd.base.frozen import frozen
 
 MERGED_OBJECTS_MAX = 100_000
-"""Requests wait while two shards are joined, so only small ones are."""
+"""The size limit of a merge. It is small because requests wait while two shards merge."""
 
 
 class Mode(StrEnum):
@@ -18,7 +18,7 @@ class Mode(StrEnum):
     AGGRESSIVE = "aggressive"
     PREDICTIVE = "predictive"
     INTELLIGENT = "intelligent"
-    """It stands for one of the others, by the number of nodes."""
+    """Selects one of the other modes by the number of nodes."""
 
 
 @frozen
@@ -38,13 +38,13 @@ CRITERIA: Mapping[Mode, Criteria] = {
     Mode.AGGRESSIVE: Criteria(split_at=1.0, hot_windows=3, merge_below=0.25, cold_windows=60),
     Mode.PREDICTIVE: Criteria(split_at=1.0, hot_windows=3, merge_below=0.25, cold_windows=60, forecasts=True),
 }
-"""The manual mode has none: it changes nothing."""
+"""The criteria of each mode. The manual mode has none, since it changes nothing."""
 FROM_NODES: Mapping[Mode, int] = {Mode.MANUAL: 1, Mode.CONSERVATIVE: 2, Mode.AGGRESSIVE: 10, Mode.PREDICTIVE: 100}
-"""The intelligent mode picks each of these modes from so many nodes on."""
+"""The minimum number of nodes at which the intelligent mode selects each mode."""
 
 
 def effective(chosen: Mode, nodes: int) -> Mode:
-    """Returns the mode that holds in a cluster of so many nodes. It is never the intelligent one."""
+    """Returns the mode in effect, resolving the intelligent mode by the number of nodes."""
     if chosen is not Mode.INTELLIGENT:
         return chosen
     return max((mode for mode, least in FROM_NODES.items() if nodes >= least), key=FROM_NODES.__getitem__)
@@ -55,5 +55,5 @@ def picked_for(mode: Mode) -> str:
     least = FROM_NODES.get(mode)
     if least is None:
         return ""
-    most = min((other - 1 for other in FROM_NODES.values() if other > least), default=None)
+    most = min((minimum - 1 for minimum in FROM_NODES.values() if minimum > least), default=None)
     return f"{least}+" if most is None else str(least) if most == least else f"{least}-{most}"

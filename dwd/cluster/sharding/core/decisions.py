@@ -21,7 +21,7 @@ class Action(StrEnum):
 
 
 class Hold(StrEnum):
-    """Why an action that was called for is not taken."""
+    """The reason why a proposed action is not taken."""
 
     SINGLE_KEY = "single hot key"
     MOVING_LOAD = "moving load"
@@ -37,7 +37,7 @@ class Hold(StrEnum):
 
 @frozen
 class Decision:
-    """The action is taken, as a job with these arguments, unless it is `held`. It moves about `keys` keys."""
+    """A proposed action that moves about `keys` keys. It runs as a job with `arguments`, unless it is `held`."""
 
     shard: GroupId
     action: Action
@@ -55,11 +55,11 @@ class Decision:
         return self.aim if self.held is None else f"do not {self.aim}: {self.held}"
 
     def noting(self, remark: str, held: Hold | None = None) -> Decision:
-        """Returns the decision with one more thing considered, which may hold it back."""
+        """Returns a copy with the remark added, and deferred if `held` is given."""
         return replace(self, considered=(*self.considered, remark), held=self.held or held)
 
     def warned(self, warnings: Sequence[str]) -> Decision:
-        """Takes in the warnings of the job's plan. A merge only tidies up, so it is not worth any drawback."""
+        """Returns a copy with the plan's warnings added. Any warning stops a merge, since merges are optional."""
         held = Hold.REFUSED if warnings and self.action is Action.MERGE else self.held
         return replace(self, considered=(*self.considered, *warnings), held=held)
 

@@ -1,4 +1,4 @@
-"""What each replica reports of a shard, and what the reports of all nodes say together."""
+"""Defines the replicas' reports about shards, and combines them into one view per shard."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration
 
 @frozen
 class Load:
-    """Each figure is for one second. `processor` is in seconds too, so 1.0 is one core."""
+    """A load as rates per second. `processor` is CPU seconds per second, so 1.0 is one core."""
 
     reads: float = 0.0
     writes: float = 0.0
@@ -50,7 +50,7 @@ class Leadership:
 
 @frozen
 class Report:
-    """One replica's word. It counts the reads that it answered, and writes only if it leads."""
+    """One replica's report. It counts the reads that the replica served, and writes only if it is the leader."""
 
     group: GroupId
     node: NodeId
@@ -79,15 +79,15 @@ class ShardFacts:
 
 
 def combined(ranges: Sequence[ShardRange], reports: Iterable[Report]) -> tuple[ShardFacts, ...]:
-    """Returns every shard of the map, in the order of keys. Of two leaders the one of the later term is believed."""
-    told: defaultdict[GroupId, list[Report]] = defaultdict(list)
+    """Combines the reports for each shard, in key order. If two nodes claim to lead, the later term wins."""
+    by_group: defaultdict[GroupId, list[Report]] = defaultdict(list)
     for report in reports:
-        told[report.group].append(report)
-    ends = [*(one.start for one in ranges[1:]), LAST]
-    return tuple(_shard(one, end, told[one.group]) for one, end in zip(ranges, ends, strict=False))
+        by_group[report.group].append(report)
+    ends = [*(span.start for span in ranges[1:]), LAST]
+    return tuple(_combine_reports(span, end, by_group[span.group]) for span, end in zip(ranges, ends, strict=False))
 
 
-def _shard(held: ShardRange, end: bytes, reports: Sequence[Report]) -> ShardFacts:
+def _combine_reports(held: ShardRange, end: bytes, reports: Sequence[Report]) -> ShardFacts:
     load = NO_LOAD
     for report in reports:
         load = load.plus(report.load)

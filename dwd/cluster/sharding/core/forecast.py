@@ -1,4 +1,4 @@
-"""Forecasts the operations a second of one shard, and keeps count of how wrong its forecasts were.
+"""Forecasts one shard's operations per second, and tracks the forecast error.
 
 It is Holt-Winters on two time scales. Level and trend follow each window. The daily and the weekly season follow
 quarters of an hour: a level that moves every minute would take up all of a season before the season could learn it.
@@ -18,14 +18,14 @@ from statistics import median
 from dwd.base.frozen import frozen
 
 HORIZON = 10
-"""A forecast looks so many windows ahead, and is checked so many windows later."""
+"""How many windows ahead a forecast looks. It is checked when that window arrives."""
 ERROR_MAX = 0.3
 CHECKS_MIN = 5
 CHECKS_KEPT = 30
-"""The error fades with this time constant, in windows. As many checks are kept to be shown."""
+"""The time constant of the error's decay, in windows, and the number of checks kept for display."""
 LEVEL_GAIN, TREND_GAIN = 0.5, 0.3
 RISES_KEPT = 9
-"""The trend is capped at the median rise of so many windows. One jump in the load is then no trend."""
+"""The trend is capped at the median rise over this many windows, so that a single jump is not a trend."""
 
 SLOT_MS = 15 * 60_000
 SLOTS_A_HOUR, SLOTS_A_DAY, HOURS_A_WEEK = 4, 96, 168
@@ -35,10 +35,10 @@ SEASONAL_RISE_MIN = 1.1
 
 @frozen
 class Seasons:
-    """What is worth keeping when the control leader changes. Its size is fixed; the figures are logarithms."""
+    """The daily and weekly load patterns, as logarithms. They have a fixed size, and outlast a control leader."""
 
     base: float | None = None
-    """None until one quarter of an hour of this shard was seen."""
+    """The base level, or None until the shard has been observed for one 15-minute slot."""
     daily: tuple[float | None, ...] = (None,) * SLOTS_A_DAY
     weekly: tuple[float, ...] = (0.0,) * HOURS_A_WEEK
 
@@ -50,7 +50,7 @@ class Seasons:
         return max(0.0, math.expm1(self.base + daily + self.weekly[slot // SLOTS_A_HOUR % HOURS_A_WEEK]))
 
     def having_seen(self, slot: int, load: float) -> Seasons:
-        """Learns the mean load of a quarter of an hour."""
+        """Returns a copy updated with the mean load of one 15-minute slot."""
         of_day, of_week = slot % SLOTS_A_DAY, slot // SLOTS_A_HOUR % HOURS_A_WEEK
         daily, weekly, seen = list(self.daily), list(self.weekly), math.log1p(load)
         known = daily[of_day]
@@ -66,7 +66,7 @@ class Seasons:
 
     @property
     def have_shape(self) -> bool:
-        """An idle shard's seasons have none, and are not worth keeping."""
+        """Whether there is a daily pattern worth saving. An idle shard has none."""
         return any(self.daily)
 
     def for_other_shard(self) -> Seasons:
@@ -76,7 +76,7 @@ class Seasons:
 
 @frozen
 class Check:
-    """A forecast beside what came."""
+    """A forecast and the load that was actually measured."""
 
     unix_ms: int
     forecast: float
@@ -84,7 +84,7 @@ class Check:
 
 
 class Forecaster:
-    """Is given one load for each window."""
+    """Forecasts a shard's load. Call `observe` once per window."""
 
     def __init__(self, seasons: Seasons, window_seconds: int) -> None:
         self.seasons = seasons
@@ -94,24 +94,24 @@ class Forecaster:
         self._unix_ms = 0
         self._level = self._trend = 0.0
         self._rises: deque[float] = deque(maxlen=RISES_KEPT)
-        self._made: deque[float] = deque(maxlen=HORIZON)
-        self._missed = self._came = 0.0
+        self._forecasts: deque[float] = deque(maxlen=HORIZON)
+        self._error_sum = self._actual_sum = 0.0
         self._slot_loads: list[float] = []
 
     @property
     def error(self) -> float | None:
         """The weighted absolute percentage error of recent forecasts; None until enough of them were checked."""
-        return self._missed / self._came if len(self.checks) >= CHECKS_MIN else None
+        return self._error_sum / self._actual_sum if len(self.checks) >= CHECKS_MIN else None
 
     @property
     def trusted(self) -> bool:
         return self.error is not None and self.error <= ERROR_MAX
 
     def observe(self, load: float, unix_ms: int) -> None:
-        if len(self._made) == HORIZON:
-            self._check(Check(unix_ms=unix_ms, forecast=self._made[0], actual=load))
+        if len(self._forecasts) == HORIZON:
+            self._check(Check(unix_ms=unix_ms, forecast=self._forecasts[0], actual=load))
         self._learn_season(load, unix_ms)
-        if self._made:
+        if self._forecasts:
             level = LEVEL_GAIN * load + (1 - LEVEL_GAIN) * (self._level + self._trend)
             self._trend += TREND_GAIN * (level - self._level - self._trend)
             self._level = level
@@ -119,10 +119,10 @@ class Forecaster:
         else:
             self._level = load
         self.load, self._unix_ms = load, unix_ms
-        self._made.append(self.ahead(HORIZON))
+        self._forecasts.append(self.ahead(HORIZON))
 
     def ahead(self, windows: int) -> float:
-        """Returns the load so many windows from now: by the trend, or by the seasons where they see a greater rise."""
+        """Forecasts the load `windows` ahead, from the trend, or from the seasons if they predict a greater rise."""
         steady = median(self._rises) if self._rises else 0.0
         by_trend = max(0.0, self._level + windows * min(self._trend, steady, key=abs))
         now = self.seasons.expected(self._unix_ms // SLOT_MS)
@@ -144,9 +144,9 @@ class Forecaster:
         return max(self.seasons.expected(slot + later) or 0.0 for later in range(SLOTS_A_DAY))
 
     def _check(self, check: Check) -> None:
-        left = 1 - 1 / CHECKS_KEPT
-        self._missed = self._missed * left + abs(check.forecast - check.actual)
-        self._came = self._came * left + max(check.actual, 1.0)
+        decay = 1 - 1 / CHECKS_KEPT
+        self._error_sum = self._error_sum * decay + abs(check.forecast - check.actual)
+        self._actual_sum = self._actual_sum * decay + max(check.actual, 1.0)
         self.checks.append(check)
 
     def _learn_season(self, load: float, unix_ms: int) -> None:

@@ -17,9 +17,9 @@ from dwd.meta.core.shard.ranges import LAST
 SAMPLES_MIN = 30
 """Fewer requests than this say nothing about where the load lies."""
 SINGLE_KEY_SHARE = 2 / 3
-"""A key with this much of the load is the load."""
+"""A key with this share of the load counts as a single hot key."""
 SIDE_SHARE_MIN = 0.1
-"""A split that leaves less than this on one side relieves nobody."""
+"""A split is useless if it leaves less than this share of the load on one side."""
 
 Sample = tuple[tuple[bytes, float], ...]
 """Keys, each with the operations a second that it stands for."""
@@ -48,18 +48,18 @@ class KeyLoad:
 
 
 class Spread(StrEnum):
-    """How the load lies on the keys."""
+    """How the load is distributed over the keys."""
 
     IDLE = "idle"
     SHARED = "shared"
     SINGLE_KEY = "single key"
     MOVING = "moving"
-    """It wanders along the keys, as writes with rising names do. Each split would leave it all on one side."""
+    """The load moves through the key space, as with sequential writes. Any split would leave it all on one side."""
 
 
 @frozen
 class Median:
-    """`key` would be the first of the right half; it is empty where no key divides the load."""
+    """The best split point. `key` is the first key of the right half, or empty if no key divides the load."""
 
     spread: Spread
     key: bytes = b""
@@ -79,44 +79,48 @@ def key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, ear
         operations=recent.operations / recent_seconds,
         hot=tuple(hot),
         unlisted=recent.floor / recent_seconds,
-        sample=_weighted(recent, recent_seconds),
-        earlier=_weighted(earlier, earlier_seconds),
+        sample=_weigh_sample(recent, recent_seconds),
+        earlier=_weigh_sample(earlier, earlier_seconds),
     )
 
 
 def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
     """Adds up what replicas saw, and keeps the HOT_KEYS hottest. A part that lacks a key adds its bound as error."""
     unlisted = sum(part.unlisted for part in parts)
-    found: defaultdict[bytes, list[float]] = defaultdict(lambda: [unlisted, unlisted])
+    totals: defaultdict[bytes, list[float]] = defaultdict(lambda: [unlisted, unlisted])
     for part in parts:
-        for one in part.hot:
-            found[one.key][0] += one.operations - part.unlisted
-            found[one.key][1] += one.error - part.unlisted
+        for hot_key in part.hot:
+            totals[hot_key.key][0] += hot_key.operations - part.unlisted
+            totals[hot_key.key][1] += hot_key.error - part.unlisted
     hot = sorted(
-        (HotKey(key=key, operations=operations, error=max(0.0, error)) for key, (operations, error) in found.items()),
-        key=lambda one: (-one.operations, one.key),
+        (HotKey(key=key, operations=operations, error=max(0.0, error)) for key, (operations, error) in totals.items()),
+        key=lambda hot_key: (-hot_key.operations, hot_key.key),
     )
     return KeyLoad(
         operations=sum(part.operations for part in parts),
         hot=tuple(hot[:HOT_KEYS]),
-        unlisted=max([unlisted, *(one.operations for one in hot[HOT_KEYS:])]),
-        sample=tuple(drawn for part in parts for drawn in part.sample),
-        earlier=tuple(drawn for part in parts for drawn in part.earlier),
+        unlisted=max([unlisted, *(hot_key.operations for hot_key in hot[HOT_KEYS:])]),
+        sample=tuple(entry for part in parts for entry in part.sample),
+        earlier=tuple(entry for part in parts for entry in part.earlier),
     )
 
 
 def load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> Median:
     """Finds the key within a shard's bounds that divides its load most evenly. Below a `trickle` it is idle."""
-    sample, earlier = (tuple(one for one in drawn if start <= one[0] < end) for drawn in (load.sample, load.earlier))
+    sample, earlier = (
+        tuple(entry for entry in drawn if start <= entry[0] < end) for drawn in (load.sample, load.earlier)
+    )
     if len(sample) < SAMPLES_MIN or load.operations < trickle:
         return Median(spread=Spread.IDLE)
-    hottest = max(load.hot, key=lambda one: one.operations - one.error, default=HotKey(key=b"", operations=0, error=0))
+    hottest = max(
+        load.hot, key=lambda entry: entry.operations - entry.error, default=HotKey(key=b"", operations=0, error=0)
+    )
     share = (hottest.operations - hottest.error) / load.operations
-    key, left = _halving(sample)
+    key, left = _find_median(sample)
     spread = Spread.SHARED
     if share >= SINGLE_KEY_SHARE or not key:
         spread = Spread.SINGLE_KEY
-    elif len(earlier) >= SAMPLES_MIN and not _divides(_halving(earlier)[0], sample):
+    elif len(earlier) >= SAMPLES_MIN and not _divides(_find_median(earlier)[0], sample):
         spread = Spread.MOVING
     return Median(spread=spread, key=key, left_share=left, hottest=hottest.key, hottest_share=share)
 
@@ -129,12 +133,12 @@ def key_text(key: bytes) -> str:
     return visible(text)
 
 
-def _weighted(tally: LoadSketch, seconds: float) -> Sample:
+def _weigh_sample(tally: LoadSketch, seconds: float) -> Sample:
     return tuple((key.encode(), tally.operations / len(tally.sample) / seconds) for _, key in tally.sample)
 
 
-def _halving(sample: Sample) -> tuple[bytes, float]:
-    """Returns the key with the share before it that is nearest to a half; no key where all keys are the same."""
+def _find_median(sample: Sample) -> tuple[bytes, float]:
+    """Returns the weighted median key and the share of load before it. The key is empty if all keys are equal."""
     ordered, total = sorted(sample), sum(weight for _, weight in sample)
     best, before, last = (b"", 0.0), 0.0, ordered[0][0]
     for key, weight in ordered:

@@ -93,7 +93,7 @@ DAILY_BUDGET = Setting(
 THRESHOLDS = (OPERATIONS, LOG_BYTES, PROCESSOR, OBJECTS, BYTES)
 SETTINGS: tuple[AnySetting, ...] = (MODE, PAUSED, DRY_RUN, WINDOW, *THRESHOLDS, MINIMUM_GAP, DAILY_BUDGET)
 
-_WORDS: tuple[Callable[[float], str], ...] = (
+_FORMATTERS: tuple[Callable[[float], str], ...] = (
     lambda figure: f"{figure:,.0f} operations/s",
     lambda figure: f"{format_bytes(round(figure))}/s of log",
     lambda figure: f"{figure:.2f} cores",
@@ -112,12 +112,12 @@ class Pressure:
     figure: float
 
     def __str__(self) -> str:
-        return f"{_WORDS[self.measure](self.figure)}, {self.share:.0%} of the limit"
+        return f"{_FORMATTERS[self.measure](self.figure)}, {self.share:.0%} of the limit"
 
 
 @frozen
 class Rules:
-    """What holds now. A *limit* is a threshold times the mode's `split_at`."""
+    """The sharding settings in effect. A *limit* is a threshold times the mode's `split_at`."""
 
     chosen: Mode
     mode: Mode
@@ -125,7 +125,7 @@ class Rules:
     dry_run: bool
     window_seconds: int
     thresholds: tuple[float, ...]
-    """They stand in the order of THRESHOLDS."""
+    """The values of THRESHOLDS, in the same order."""
     gap_seconds: int
     budget_share: float
 
@@ -143,28 +143,30 @@ class Rules:
 
     @property
     def trickle(self) -> float:
-        """Fewer operations a second than this are no load to split by."""
+        """The operations per second below which a shard counts as idle."""
         return self.thresholds[0] * TRICKLE_SHARE
 
     def load_pressure(self, *shards: ShardFacts) -> Pressure:
         """Returns how near the shards together are to being too busy."""
-        return self._pressure(_LOAD, shards)
+        return self._compute_pressure(_LOAD, shards)
 
     def size_pressure(self, *shards: ShardFacts) -> Pressure:
         """Returns how near the shards together are to being too large."""
-        return self._pressure(_SIZE, shards)
+        return self._compute_pressure(_SIZE, shards)
 
     def pressure(self, *shards: ShardFacts) -> Pressure:
-        return self._pressure(range(len(THRESHOLDS)), shards)
+        return self._compute_pressure(range(len(THRESHOLDS)), shards)
 
     def limits(self) -> tuple[str, ...]:
         """Returns the limits in words."""
-        return tuple(words(one * self.split_at) for words, one in zip(_WORDS, self.thresholds, strict=True))
+        return tuple(
+            words(threshold * self.split_at) for words, threshold in zip(_FORMATTERS, self.thresholds, strict=True)
+        )
 
-    def _pressure(self, measures: range, shards: tuple[ShardFacts, ...]) -> Pressure:
+    def _compute_pressure(self, measures: range, shards: tuple[ShardFacts, ...]) -> Pressure:
         rows = [(s.load.operations, s.load.log_bytes, s.load.processor, s.objects, s.bytes) for s in shards]
         figures = [sum(column) for column in zip(*rows, strict=True)]
-        worst = max(measures, key=lambda at: figures[at] / self.thresholds[at])
+        worst = max(measures, key=lambda index: figures[index] / self.thresholds[index])
         share = figures[worst] / self.thresholds[worst] / self.split_at
         return Pressure(share=share, measure=worst, figure=figures[worst])
 

@@ -14,7 +14,7 @@ from dwd.cluster.sharding.core.rules import Rules
 from dwd.cluster.sharding.core.watch import Watch
 
 OBJECTS_MIN = 2
-"""A shard with fewer has no key median, however large they are."""
+"""A shard with fewer objects has no median key, however large they are."""
 
 
 def calls_for_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool:
@@ -23,8 +23,8 @@ def calls_for_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool
 
 
 def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, criteria: Criteria) -> Decision:
-    """Returns the decision for a shard that calls for a split. Size decides where the load gives no key."""
-    wish = Decision(
+    """Chooses where to split a shard. If the load gives no split key, a large shard is split at its median key."""
+    split = Decision(
         shard=shard.group,
         action=Action.SPLIT,
         seen="",
@@ -35,12 +35,14 @@ def split_of(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, crite
     median = load_median(keys, shard.start, shard.end, trickle=rules.trickle)
     if watch.busy >= criteria.hot_windows:
         pressure = rules.load_pressure(shard)
-        wish = _by_load(replace(wish, seen=f"{pressure}; busy for {watch.busy} windows"), median, pressure.share)
+        split = _split_by_load(
+            replace(split, seen=f"{pressure}; busy for {watch.busy} windows"), median, pressure.share
+        )
     elif watch.foreseen >= criteria.hot_windows:
-        wish = _by_forecast(wish, watch, median, rules)
-    if watch.large >= criteria.hot_windows and (wish.held or not wish.seen):
-        return _at_key_median(replace(wish, seen=str(rules.size_pressure(shard)), held=None))
-    return wish
+        split = _split_by_forecast(split, watch, median, rules)
+    if watch.large >= criteria.hot_windows and (split.held or not split.seen):
+        return _split_at_key_median(replace(split, seen=str(rules.size_pressure(shard)), held=None))
+    return split
 
 
 def describe(median: Median) -> str:
@@ -57,32 +59,32 @@ def describe(median: Median) -> str:
             return "the load moves through the key range, so a split would leave all of it on one side"
 
 
-def _by_load(wish: Decision, median: Median, share: float) -> Decision:
-    """`share` is the current or forecast load as a fraction of the limit."""
+def _split_by_load(split: Decision, median: Median, share: float) -> Decision:
+    """Splits at the load median, if that helps. `share` is the current or forecast load relative to the limit."""
     holds = {Spread.IDLE: Hold.NO_KEYS, Spread.SINGLE_KEY: Hold.SINGLE_KEY, Spread.MOVING: Hold.MOVING_LOAD}
     if median.spread is Spread.SINGLE_KEY and median.key and share * (1 - median.hottest_share) >= 1:
-        wish = wish.noting(f"the other keys are above the limit even without {key_text(median.hottest)}")
+        split = split.noting(f"the other keys are above the limit even without {key_text(median.hottest)}")
     else:
-        wish = wish.noting(describe(median), holds.get(median.spread))
-    if wish.held:
-        return wish
-    return replace(wish, arguments={**wish.arguments, "at": median.key.hex()}, aim=f"split at {key_text(median.key)}")
+        split = split.noting(describe(median), holds.get(median.spread))
+    if split.held:
+        return split
+    return replace(split, arguments={**split.arguments, "at": median.key.hex()}, aim=f"split at {key_text(median.key)}")
 
 
-def _by_forecast(wish: Decision, watch: Watch, median: Median, rules: Rules) -> Decision:
+def _split_by_forecast(split: Decision, watch: Watch, median: Median, rules: Rules) -> Decision:
     forecaster, limit = watch.forecaster, rules.operations_limit
     when = format_duration((forecaster.crossing(limit) or HORIZON) * rules.window_seconds)
     seen = f"{forecaster.load:,.0f} operations/s; the forecast reaches the limit of {limit:,.0f} in {when}"
-    wish, error = replace(wish, seen=seen), forecaster.error
+    split, error = replace(split, seen=seen), forecaster.error
     if error is None:
-        return wish.noting(f"fewer than {CHECKS_MIN} forecasts have been validated so far", Hold.FORECAST_ERROR)
+        return split.noting(f"fewer than {CHECKS_MIN} forecasts have been validated so far", Hold.FORECAST_ERROR)
     remark = f"past forecasts were off by {error:.0%}; the limit is {ERROR_MAX:.0%}"
     if not forecaster.trusted:
-        return wish.noting(remark, Hold.FORECAST_ERROR)
+        return split.noting(remark, Hold.FORECAST_ERROR)
     if median.spread is Spread.IDLE:
-        return _at_key_median(wish.noting(remark).noting(describe(median)))
-    return _by_load(wish.noting(remark), median, forecaster.ahead(HORIZON) / limit)
+        return _split_at_key_median(split.noting(remark).noting(describe(median)))
+    return _split_by_load(split.noting(remark), median, forecaster.ahead(HORIZON) / limit)
 
 
-def _at_key_median(wish: Decision) -> Decision:
-    return replace(wish, aim="split at the key median")
+def _split_at_key_median(split: Decision) -> Decision:
+    return replace(split, aim="split at the key median")

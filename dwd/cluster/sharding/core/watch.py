@@ -14,19 +14,19 @@ COOLED = 0.8
 
 
 class Watch:
-    """Streaks and rests count windows."""
+    """Counts the consecutive windows in which a shard was busy, large or cold. `rest` is its cooldown in windows."""
 
     def __init__(self, shard: ShardFacts, seasons: Seasons, rules: Rules) -> None:
         self.start = shard.start
         self.forecaster = Forecaster(seasons, rules.window_seconds)
         self.busy = self.large = self.foreseen = 0
         self.cold = 0
-        """For so long the shard and its right neighbour together have been below the limit for merging."""
+        """The number of windows for which the shard and its right neighbor together were below the merge limit."""
         self.rest = 0
         self.told: dict[Action, Hold] = {}
-        """Why each action was last held back. The same reason makes no second row."""
+        """Why each action was last deferred, so that the same reason is not recorded twice."""
         self.refusal = ""
-        """Why its last job was refused. That makes no second row either."""
+        """Why the last job was refused, so that the same reason is not recorded twice."""
 
     def observe(self, shard: ShardFacts, right: ShardFacts | None, rules: Rules, now_ms: int) -> None:
         self.rest = max(0, self.rest - 1)
@@ -35,8 +35,8 @@ class Watch:
         if criteria is None:
             self.busy = self.large = self.foreseen = self.cold = 0
             return
-        self.busy = _streak(self.busy, rules.load_pressure(shard).share)
-        self.large = _streak(self.large, rules.size_pressure(shard).share)
+        self.busy = _update_streak(self.busy, rules.load_pressure(shard).share)
+        self.large = _update_streak(self.large, rules.size_pressure(shard).share)
         crosses = criteria.forecasts and self.forecaster.crossing(rules.operations_limit) is not None
         self.foreseen = self.foreseen + 1 if crosses else 0
         together = rules.pressure(shard, right).share * criteria.split_at if right and right.leader else math.inf
@@ -47,5 +47,5 @@ class Watch:
             self.told.pop(Action.MERGE, None)
 
 
-def _streak(windows: int, share: float) -> int:
+def _update_streak(windows: int, share: float) -> int:
     return windows + 1 if share >= 1 else windows if share >= COOLED else 0

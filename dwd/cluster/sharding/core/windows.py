@@ -14,9 +14,9 @@ from dwd.cluster.sharding.core.keys import KeyLoad, key_load, summed
 from dwd.meta.core.load_sketch import LoadSketch, Traffic
 
 FADE = 0.5
-"""What is left of the past after one window."""
+"""The decay factor per window."""
 SECONDS_MIN = 1.0
-"""A few requests in a replica's first milliseconds are no rate."""
+"""The shortest period for a rate, so that a replica's first few requests do not look like a spike."""
 
 
 @frozen
@@ -32,20 +32,20 @@ class Windows:
         self._began = now
         self._running = Traffic()
         self._last = self._earlier = _Window()
-        self._faded = [0.0] * len(_figures(self._running, 0.0))
+        self._faded = [0.0] * len(_list_counters(self._running, 0.0))
 
     def add(self, traffic: Traffic) -> None:
         self._running.absorb(traffic)
 
     def close(self, now: float, length: float) -> None:
         """Ends the running window."""
-        self._faded = self._sums(now, length)
+        self._faded = self._compute_sums(now, length)
         self._earlier, self._last = self._last, _Window(traffic=self._running, seconds=now - self._began)
         self._began, self._running = now, Traffic()
 
     def load(self, now: float, length: float, *, with_writes: bool) -> Load:
-        """Every replica applies every write, so only one of them may report writes."""
-        *sums, seconds = self._sums(now, length)
+        """Returns the smoothed load. Every replica applies every write, so only one should pass `with_writes`."""
+        *sums, seconds = self._compute_sums(now, length)
         reads, reading, writes, log_bytes, writing = (figure / max(seconds, SECONDS_MIN) for figure in sums)
         if not with_writes:
             return Load(reads=reads, processor=reading)
@@ -55,7 +55,10 @@ class Windows:
         """Returns the keys of the last window and the running one."""
         seconds = max(self._last.seconds + now - self._began, SECONDS_MIN)
         windows = (self._running, self._last.traffic, self._earlier.traffic)
-        kinds = [[one.reads for one in windows], *([[one.writes for one in windows]] if with_writes else [])]
+        kinds = [
+            [window.reads for window in windows],
+            *([[window.writes for window in windows]] if with_writes else []),
+        ]
         parts = []
         for running, last, earlier in kinds:
             recent = LoadSketch()
@@ -64,12 +67,14 @@ class Windows:
             parts.append(key_load(recent, seconds, earlier, max(self._earlier.seconds, SECONDS_MIN)))
         return summed(parts)
 
-    def _sums(self, now: float, length: float) -> list[float]:
+    def _compute_sums(self, now: float, length: float) -> list[float]:
         seconds = now - self._began
-        left = FADE ** (seconds / length)
-        return [past * left + new for past, new in zip(self._faded, _figures(self._running, seconds), strict=True)]
+        decay = FADE ** (seconds / length)
+        return [
+            past * decay + new for past, new in zip(self._faded, _list_counters(self._running, seconds), strict=True)
+        ]
 
 
-def _figures(traffic: Traffic, seconds: float) -> tuple[float, ...]:
+def _list_counters(traffic: Traffic, seconds: float) -> tuple[float, ...]:
     reads, writes = traffic.reads, traffic.writes
     return reads.operations, reads.seconds, writes.operations, writes.bytes, writes.seconds, seconds

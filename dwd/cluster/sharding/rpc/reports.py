@@ -18,7 +18,7 @@ ASK_SECONDS = 3.0
 
 
 class GrpcReporters:
-    """Implements `dwd.cluster.sharding.survey.Reporters`. This node's own gauges need no wire."""
+    """Implements `dwd.cluster.sharding.survey.Reporters`. This node's own gauges are read directly."""
 
     def __init__(self, node: NodeId, gauges: Gauges, channels: Channels) -> None:
         self._node, self._gauges, self._channels = node, gauges, channels
@@ -29,7 +29,7 @@ class GrpcReporters:
         stub = shards_pb2_grpc.ShardsStub(self._channels.to(node))
         request = pb.TellShardsRequest(groups=groups, keys=keys)
         reply = await call(stub.TellShards, request, seconds=ASK_SECONDS, mutation=False)
-        return [decode_report(node, told) for told in reply.reports]
+        return [decode_report(node, message) for message in reply.reports]
 
 
 def encode_load(load: Load) -> pb.ShardLoad:
@@ -43,49 +43,51 @@ def encode_load(load: Load) -> pb.ShardLoad:
 
 
 def encode_report(report: Report) -> pb.ReplicaReport:
-    made = pb.ReplicaReport(group=report.group, load=encode_load(report.load))
+    message = pb.ReplicaReport(group=report.group, load=encode_load(report.load))
     if leads := report.leads:
         members = encode_configuration(leads.members)
-        made.leads.CopyFrom(pb.LeaderReport(term=leads.term, members=members, objects=leads.objects, bytes=leads.bytes))
+        message.leads.CopyFrom(
+            pb.LeaderReport(term=leads.term, members=members, objects=leads.objects, bytes=leads.bytes)
+        )
     if keys := report.keys:
-        made.keys.CopyFrom(
+        message.keys.CopyFrom(
             pb.KeysReport(
                 operations=keys.operations,
-                hot=[pb.KeyRate(key=one.key, operations=one.operations, error=one.error) for one in keys.hot],
+                hot=[pb.KeyRate(key=rate.key, operations=rate.operations, error=rate.error) for rate in keys.hot],
                 unlisted=keys.unlisted,
                 sample=[pb.KeyRate(key=key, operations=weight) for key, weight in keys.sample],
                 earlier=[pb.KeyRate(key=key, operations=weight) for key, weight in keys.earlier],
             )
         )
-    return made
+    return message
 
 
 def decode_report(node: NodeId, told: pb.ReplicaReport) -> Report:
-    """Raises Corrupt."""
+    """Decodes a replica's report. Raises Corrupt."""
     load = told.load
     return Report(
         group=GroupId(told.group),
         node=node,
         load=Load(reads=load.reads, writes=load.writes, log_bytes=load.log_bytes, processor=load.processor),
-        leads=_leadership(told.leads) if told.HasField("leads") else None,
-        keys=_keys(told.keys) if told.HasField("keys") else None,
+        leads=_decode_leadership(told.leads) if told.HasField("leads") else None,
+        keys=_decode_keys(told.keys) if told.HasField("keys") else None,
     )
 
 
-def _leadership(told: pb.LeaderReport) -> Leadership:
-    members = decode_configuration(told.members)
-    return Leadership(term=told.term, members=members, objects=told.objects, bytes=told.bytes)
+def _decode_leadership(message: pb.LeaderReport) -> Leadership:
+    members = decode_configuration(message.members)
+    return Leadership(term=message.term, members=members, objects=message.objects, bytes=message.bytes)
 
 
-def _keys(told: pb.KeysReport) -> KeyLoad:
+def _decode_keys(message: pb.KeysReport) -> KeyLoad:
     return KeyLoad(
-        operations=told.operations,
-        hot=tuple(HotKey(key=one.key, operations=one.operations, error=one.error) for one in told.hot),
-        unlisted=told.unlisted,
-        sample=_sample(told.sample),
-        earlier=_sample(told.earlier),
+        operations=message.operations,
+        hot=tuple(HotKey(key=rate.key, operations=rate.operations, error=rate.error) for rate in message.hot),
+        unlisted=message.unlisted,
+        sample=_decode_sample(message.sample),
+        earlier=_decode_sample(message.earlier),
     )
 
 
-def _sample(told: Sequence[pb.KeyRate]) -> Sample:
-    return tuple((one.key, one.operations) for one in told)
+def _decode_sample(rates: Sequence[pb.KeyRate]) -> Sample:
+    return tuple((rate.key, rate.operations) for rate in rates)

@@ -1,4 +1,4 @@
-"""Decides which dead nodes autopilot may ask to have removed. The plan of the removal then has the last word."""
+"""Decides which dead nodes autopilot may try to remove. The removal's plan can still refuse."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 
 NODES_MIN = 3
-"""Fewer nodes have one voter, whose loss stops the cluster."""
+"""A smaller cluster has only one voter, whose loss stops it."""
 OUTAGE_SHARE = 3
-"""Where several nodes are down, and they are one in so many, it is taken for an outage that will pass."""
+"""If several nodes, and at least 1/OUTAGE_SHARE of all, are down, autopilot assumes a temporary outage."""
 MOVING = ("node.", "device.", FAILOVER_JOBS)
-"""Kinds of jobs beside which autopilot starts nothing."""
+"""Autopilot starts nothing while a job with one of these prefixes is running."""
 
 AUTOPILOT: Setting[bool] = Setting(
     name="autopilot.enabled",
@@ -44,7 +44,7 @@ GRACE = Setting(
 
 @frozen
 class DeadNode:
-    """`waits_for` says why the node is not removed now; it is empty where nothing speaks against it."""
+    """A node that is down. `waits_for` says why it cannot be removed yet, and is empty if it can."""
 
     row: NodeRow
     due_ms: int
@@ -55,7 +55,7 @@ def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[
     """Returns the nodes that are down, in the order in which their grace ends."""
     down = [row for row in topology.nodes if row.liveness is Liveness.DOWN]
     maintenance, failovers = (absences(topology, kind) for kind in (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER))
-    for_all, found = _holds_all(topology, down, live), []
+    cluster_blocker, dead = _find_cluster_blocker(topology, down, live), []
     for row in down:
         spared_ms = (maintenance[row.node].until_ms or 0) if row.node in maintenance else 0
         due_ms = max(stamp_ms(row.liveness_since), spared_ms) + 1000 * GRACE.of(topology)
@@ -68,12 +68,12 @@ def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[
         elif now_ms < due_ms:
             waits_for = f"its grace period ends at {format_time(due_ms)}"
         else:
-            waits_for = for_all
-        found.append(DeadNode(row=row, due_ms=due_ms, waits_for=waits_for))
-    return sorted(found, key=lambda one: (one.due_ms, one.row.node))
+            waits_for = cluster_blocker
+        dead.append(DeadNode(row=row, due_ms=due_ms, waits_for=waits_for))
+    return sorted(dead, key=lambda node: (node.due_ms, node.row.node))
 
 
-def _holds_all(topology: Topology, down: Sequence[NodeRow], live: Sequence[JobRow]) -> str:
+def _find_cluster_blocker(topology: Topology, down: Sequence[NodeRow], live: Sequence[JobRow]) -> str:
     if job := next((job for job in live if job.kind.startswith(MOVING)), None):
         return f"{job.kind} is in progress: job {job_name(job.job)}"
     if len(down) > 1 and OUTAGE_SHARE * len(down) >= len(topology.nodes):

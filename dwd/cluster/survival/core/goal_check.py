@@ -22,22 +22,22 @@ from dwd.meta.core.membership import pin_of, wanted
 from dwd.raft.core.types import Configuration, Member, MemberRole
 
 _UNPINNED = GroupId(-1)
-"""No operator can have pinned this group. All groups that are not pinned are spread as it would be."""
+"""A placeholder group that cannot be pinned. It represents the placement of all unpinned groups."""
 
 
 def require_achievable(
     aims: Sequence[BucketGoal], topology: Topology, devices: Iterable[DeviceView], layout: Layout | None
 ) -> None:
     """Raises SafetyRefused unless every bucket could keep its goal for new objects."""
-    whole = replace(topology, nodes=tuple(replace(row, liveness=Liveness.UP) for row in topology.nodes))
-    usual = _aimed_at(whole, _UNPINNED)
+    all_up = replace(topology, nodes=tuple(replace(row, liveness=Liveness.UP) for row in topology.nodes))
+    usual = _build_desired_group(all_up, _UNPINNED)
     groups = (
-        replace(usual, group=group) if pin_of(whole, group) is None else _aimed_at(whole, group)
+        replace(usual, group=group) if pin_of(all_up, group) is None else _build_desired_group(all_up, group)
         for group in {CONTROL_GROUP, *(group for aim in aims for group in aim.shards)}
     )
-    judge = GoalChecker(
+    checker = GoalChecker(
         SurvivalSnapshot(
-            topology=whole,
+            topology=all_up,
             devices=tuple(devices),
             layout=layout,
             in_use=(),
@@ -48,13 +48,13 @@ def require_achievable(
         )
     )
     for aim in aims:
-        if obstacle := judge.obstacle(aim):
+        if obstacle := checker.obstacle(aim):
             whose = f"bucket {aim.bucket}" if aim.bucket else "new buckets"
             message = f"{whose} could not survive the loss of a {aim.policy.goal}: {obstacle.reason}"
             raise SafetyRefused("survival.cannot_be_kept", message, hint=obstacle.remedy)
 
 
-def _aimed_at(topology: Topology, group: GroupId) -> GroupFacts:
+def _build_desired_group(topology: Topology, group: GroupId) -> GroupFacts:
     aim = wanted(topology, group, Configuration(members=()))
     members = tuple(
         Member(node=node, replica=ReplicaId(place), role=MemberRole.VOTER if node in aim.voters else MemberRole.WITNESS)

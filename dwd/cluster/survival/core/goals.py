@@ -58,7 +58,7 @@ class GoalChecker:
 
     def judge(self, aim: BucketGoal) -> GoalStatus:
         kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} can be lost")
-        return self.obstacle(aim) or self._stored_otherwise(aim) or self._risk(aim) or kept
+        return self.obstacle(aim) or self._check_stored(aim) or self._check_risk(aim) or kept
 
     def obstacle(self, aim: BucketGoal) -> GoalStatus | None:
         """Returns why the goal cannot be kept for new objects on this cluster, if it cannot."""
@@ -66,7 +66,7 @@ class GoalChecker:
         if layout is None:
             return _not_kept("the cluster has no devices yet", "add a device")
         more = f"add {goal}s" if goal in {Goal.DEVICE, Goal.NODE} else f"add nodes in more {goal}s"
-        if reason := self._quorum(self._mended, aim):
+        if reason := self._check_quorum(self._mended, aim):
             return _not_kept(reason, f"{more}: a quorum needs three")
         if aim.policy not in self._written:
             choice = choice_on(aim.policy, layout, self._snapshot.topology)
@@ -75,16 +75,16 @@ class GoalChecker:
         domain = self._mended.fatal_to_blocks(goal, written, (layout,))
         if domain is None:
             return None
-        other = (
+        alternative = (
             ""
             if aim.policy.profile in {"", AUTO} or not aim.bucket
             else f", or run `dwctl bucket set-profile {aim.bucket} auto`"
         )
         return _not_kept(
-            f"profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + other
+            f"profile {written.scheme} does not survive the loss of {self._now.named(goal, domain)}", more + alternative
         )
 
-    def _stored_otherwise(self, aim: BucketGoal) -> GoalStatus | None:
+    def _check_stored(self, aim: BucketGoal) -> GoalStatus | None:
         goal, layouts = aim.policy.goal, (self._snapshot.layout,) if self._snapshot.layout else ()
         for scheme, blocks in aim.stock.blocks.items():
             if (domain := self._mended.fatal_to_blocks(goal, scheme, layouts)) is not None:
@@ -95,12 +95,12 @@ class GoalChecker:
                 )
         return None
 
-    def _risk(self, aim: BucketGoal) -> GoalStatus | None:
+    def _check_risk(self, aim: BucketGoal) -> GoalStatus | None:
         goal, now = aim.policy.goal, self._now.now()
         down = "bring the failed nodes or devices back online; see `dwctl topology tree`"
         if not {CONTROL_GROUP, *aim.shards}.isdisjoint(now.stopped):
             return _at_risk("its metadata has no quorum", down)
-        if reason := self._quorum(self._now, aim):
+        if reason := self._check_quorum(self._now, aim):
             return _at_risk(reason, down)
         for scheme in aim.stock.blocks:
             if (domain := self._now.fatal_to_blocks(goal, scheme, self._snapshot.list_layouts(scheme))) is not None:
@@ -111,14 +111,14 @@ class GoalChecker:
         doubts = aim.stock.doubts()
         return _at_risk("; ".join(doubts), "see `dwctl heal status`") if doubts else None
 
-    def _quorum(self, outlook: LossAnalysis, aim: BucketGoal) -> str:
+    def _check_quorum(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
         goal = aim.policy.goal
-        if (outlook, goal) not in self._fatal:
-            self._fatal[outlook, goal] = outlook.fatal_to_groups(goal)
-        fatal = self._fatal[outlook, goal]
+        if (analysis, goal) not in self._fatal:
+            self._fatal[analysis, goal] = analysis.fatal_to_groups(goal)
+        fatal = self._fatal[analysis, goal]
         for group in (CONTROL_GROUP, *aim.shards):
             if group in fatal:
-                return f"{group_name(group)} would have no quorum without {outlook.named(goal, fatal[group])}"
+                return f"{group_name(group)} would have no quorum without {analysis.named(goal, fatal[group])}"
         return ""
 
 

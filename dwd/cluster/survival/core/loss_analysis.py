@@ -70,24 +70,28 @@ class LossAnalysis:
         self._working = [
             (group, (group.voters if mended else group.voters & group.working) & self.nodes) for group in picture.groups
         ]
-        self._spare = {group.group: _votes_spare(group, working) for group, working in self._working}
+        self._spare = {group.group: _count_spare_votes(group, working) for group, working in self._working}
         self._least = min(self._spare.values(), default=None)
         self._stopped = tuple(group for group, spare in self._spare.items() if spare < 0)
-        self._takings: dict[tuple[LayoutEpoch, int, Goal], FragmentLosses] = {}
+        self._losses: dict[tuple[LayoutEpoch, int, Goal], FragmentLosses] = {}
         self._votes: dict[Goal, _Votes] = {}
 
     def now(self) -> Cost:
-        """Returns how things stand before any further loss."""
+        """Returns the redundancy that is left now, before any further loss."""
         return self.cost(Goal.ZONE, None)
 
     def cost(self, level: Goal, domain: Hashable) -> Cost:
-        """Returns what the loss of that domain would leave. Metadata lies on no device, so a device costs no vote."""
+        """Returns the redundancy left after losing the domain. Devices store no metadata, so they cost no votes."""
         spares = {
-            scheme.scheme: scheme.parity - max(found.then.get(domain, found.now) for found in every)
+            scheme.scheme: scheme.parity - max(losses.then.get(domain, losses.now) for losses in per_layout)
             for scheme in self.picture.stock.blocks
-            if (every := [self._taken(layout, scheme, level) for layout in self.picture.list_layouts(scheme)])
+            if (
+                per_layout := [
+                    self._count_losses(layout, scheme, level) for layout in self.picture.list_layouts(scheme)
+                ]
+            )
         }
-        votes = self._votes_at(level)
+        votes = self._get_votes(level)
         return Cost(
             fragments_spare=min(spares.values(), default=None),
             unreadable=tuple(scheme for scheme, spare in spares.items() if spare < 0),
@@ -98,15 +102,15 @@ class LossAnalysis:
     def fatal_to_blocks(self, level: Goal, scheme: Profile, layouts: Iterable[Layout]) -> Hashable | None:
         """Returns a domain without which some block of the scheme could not be read, if there is one."""
         for layout in layouts:
-            found = self._taken(layout, scheme, level)
-            for domain, gone in found.then.items():
+            losses = self._count_losses(layout, scheme, level)
+            for domain, gone in losses.then.items():
                 if gone > scheme.parity:
                     return domain
         return None
 
     def fatal_to_groups(self, level: Goal) -> Mapping[GroupId, Hashable]:
         """Returns the groups that have a quorum now and would lose it with one domain, each with such a domain."""
-        return {group: domain for domain, groups in self._votes_at(level).stopped.items() for group in groups}
+        return {group: domain for domain, groups in self._get_votes(level).stopped.items() for group in groups}
 
     def named(self, level: Goal, domain: Hashable) -> str:
         """Returns a domain's display name."""
@@ -118,35 +122,39 @@ class LossAnalysis:
             return f"{level} {row.name if row else format(domain, '016x')}"
         return f"zone {domain}" if str(domain) else "the unnamed zone"
 
-    def _taken(self, layout: Layout, scheme: Profile, level: Goal) -> FragmentLosses:
+    def _count_losses(self, layout: Layout, scheme: Profile, level: Goal) -> FragmentLosses:
         key = (layout.epoch, scheme.fragments, level)
-        if key not in self._takings:
-            self._takings[key] = fragment_losses(layout, scheme.fragments, domains_by_device(self.devices, level))
-        return self._takings[key]
+        if key not in self._losses:
+            self._losses[key] = fragment_losses(layout, scheme.fragments, domains_by_device(self.devices, level))
+        return self._losses[key]
 
-    def _votes_at(self, level: Goal) -> _Votes:
+    def _get_votes(self, level: Goal) -> _Votes:
         if level not in self._votes:
             self._votes[level] = _Votes() if level is Goal.DEVICE else self._count_votes(level)
         return self._votes[level]
 
     def _count_votes(self, level: Goal) -> _Votes:
-        found = _Votes()
+        tally = _Votes()
         domains = {node: node_domain(row, level) for node, row in self._rows.items()}
         for group, working in self._working:
-            now, holding = self._spare[group.group], {domains[node] for node in _holders(group, working)}
+            now, holding = self._spare[group.group], {domains[node] for node in _list_data_voters(group, working)}
             for domain, votes in Counter(domains[node] for node in working).items():
                 spare = min(now - votes, -1) if holding == {domain} else now - votes
-                found.spare[domain] = min(spare, found.spare.get(domain, spare))
+                tally.spare[domain] = min(spare, tally.spare.get(domain, spare))
                 if spare < 0 <= now:
-                    found.stopped.setdefault(domain, []).append(group.group)
-        return found
+                    tally.stopped.setdefault(domain, []).append(group.group)
+        return tally
 
 
-def _votes_spare(group: GroupFacts, working: Collection[NodeId]) -> int:
-    """Witnesses alone may be a quorum, but they serve nothing."""
+def _count_spare_votes(group: GroupFacts, working: Collection[NodeId]) -> int:
+    """Returns how many more voters may fail. It is negative if only witnesses remain, as they serve no data."""
     spare = len(working) - (len(group.voters) // 2 + 1)
-    return spare if _holders(group, working) else min(spare, -1)
+    return spare if _list_data_voters(group, working) else min(spare, -1)
 
 
-def _holders(group: GroupFacts, working: Collection[NodeId]) -> list[NodeId]:
-    return [one.node for one in group.configuration.members if one.role is MemberRole.VOTER and one.node in working]
+def _list_data_voters(group: GroupFacts, working: Collection[NodeId]) -> list[NodeId]:
+    return [
+        member.node
+        for member in group.configuration.members
+        if member.role is MemberRole.VOTER and member.node in working
+    ]

@@ -22,8 +22,8 @@ from dwd.meta.core.shard.queries import Holding
 class BlockCounts:
     """Counts stored blocks by scheme.
 
-    `astray` blocks lack a fragment or have one on another device than their own, so no layout says what they survive.
-    `silent` are the shards that did not tell what they hold.
+    `astray` counts blocks with missing or misplaced fragments, whose fault tolerance the layout does not show. `silent`
+    lists the shards that did not respond.
     """
 
     blocks: Mapping[Profile, int] = field(default_factory=dict)
@@ -31,18 +31,21 @@ class BlockCounts:
     silent: tuple[GroupId, ...] = ()
 
     def doubts(self) -> list[str]:
-        """Returns a sentence for each thing that may be worse than the layouts say."""
-        found = []
+        """Returns the reasons why fault tolerance may be lower than the layouts suggest."""
+        reasons = []
         if self.astray:
-            found.append(f"repair is pending for {counted(self.astray, 'block')} with missing or misplaced fragments")
+            reasons.append(f"repair is pending for {counted(self.astray, 'block')} with missing or misplaced fragments")
         if self.silent:
-            found.append(f"{counted(len(self.silent), 'shard')} did not report stored data")
-        return found
+            reasons.append(f"{counted(len(self.silent), 'shard')} did not report stored data")
+        return reasons
 
 
 @frozen
 class SurvivalSnapshot:
-    """`layout` is the newest, and `in_use` are those that blocks lie by. `spaces` lacks the devices of silent nodes."""
+    """The cluster state from which fault tolerance is computed.
+
+    `layout` is the newest layout, and `in_use` are those that still have blocks. `spaces` omits unresponsive nodes.
+    """
 
     topology: Topology
     devices: tuple[DeviceView, ...]
@@ -61,10 +64,10 @@ class SurvivalSnapshot:
 def block_counts_of(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> BlockCounts:
     """Sums the shards' counts. Blocks in remote tiers are on no local device, and are omitted."""
     blocks, astray = Counter[Profile](), 0
-    for one in holdings:
-        if not is_remote_tier(one.profile):
-            blocks[parse_scheme(one.profile)] += one.blocks
-            astray += one.blocks if one.missing or one.lent else 0
+    for holding in holdings:
+        if not is_remote_tier(holding.profile):
+            blocks[parse_scheme(holding.profile)] += holding.blocks
+            astray += holding.blocks if holding.missing or holding.lent else 0
     return BlockCounts(
-        blocks=dict(sorted(blocks.items(), key=lambda one: one[0].scheme)), astray=astray, silent=tuple(silent)
+        blocks=dict(sorted(blocks.items(), key=lambda item: item[0].scheme)), astray=astray, silent=tuple(silent)
     )

@@ -23,13 +23,13 @@ _GONE = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 @frozen
 class Branch:
-    """One domain. Its bytes are those of the devices that told theirs; the reserve counts as used."""
+    """One failure domain. Its byte counts cover the devices that responded, and the reserve counts as used."""
 
     level: str
     name: str
     health: str
     notes: tuple[str, ...] = ()
-    """What operators have said of it: "draining", "maintenance", "failed over"."""
+    """Administrative states, such as "draining", "maintenance" or "failed over"."""
     used_bytes: int
     total_bytes: int
     cost: Cost
@@ -45,11 +45,13 @@ class Branch:
 def tree_of(picture: SurvivalSnapshot) -> Branch:
     """Returns the region. A zone in which no node names a rack has its nodes as children."""
     topology = picture.topology
-    grower = _Grower(picture)
-    zones = [grower.zone(name, rows) for name, rows in _grouped(topology.nodes, lambda row: row.domain.zone)]
+    builder = _TreeBuilder(picture)
+    zones = [builder.zone(name, rows) for name, rows in _group_by(topology.nodes, lambda row: row.domain.zone)]
     cluster = topology.cluster.name if topology.cluster else ""
     name = next((row.domain.region for row in topology.nodes if row.domain.region), cluster)
-    return _parent("region", name, zones, LossAnalysis(picture, without={row.node for row in topology.nodes}).now())
+    return _build_parent(
+        "region", name, zones, LossAnalysis(picture, without={row.node for row in topology.nodes}).now()
+    )
 
 
 def _notes(row: NodeRow, maintenance: Absence | None, failover: Absence | None, now_ms: int) -> tuple[str, ...]:
@@ -60,7 +62,7 @@ def _notes(row: NodeRow, maintenance: Absence | None, failover: Absence | None, 
     )
 
 
-class _Grower:
+class _TreeBuilder:
     def __init__(self, picture: SurvivalSnapshot) -> None:
         self._snapshot, self._analysis = picture, LossAnalysis(picture)
         self._maintenance = absences(picture.topology, AbsenceKind.MAINTENANCE)
@@ -71,30 +73,30 @@ class _Grower:
                 self._devices.setdefault(row.node, []).append(row)
 
     def zone(self, name: str, rows: Sequence[NodeRow]) -> Branch:
-        racks = _grouped(rows, lambda row: row.domain.rack)
+        racks = _group_by(rows, lambda row: row.domain.rack)
         if any(rack for rack, _ in racks):
             children = [
-                _parent("rack", rack, self._nodes(held), self._analysis.cost(Goal.RACK, (name, rack)))
+                _build_parent("rack", rack, self._build_nodes(held), self._analysis.cost(Goal.RACK, (name, rack)))
                 for rack, held in racks
             ]
         else:
-            children = self._nodes(rows)
-        return _parent("zone", name, children, self._analysis.cost(Goal.ZONE, name))
+            children = self._build_nodes(rows)
+        return _build_parent("zone", name, children, self._analysis.cost(Goal.ZONE, name))
 
-    def _nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
+    def _build_nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
         return [self._node(row) for row in sorted(rows, key=lambda row: natural(row.name))]
 
     def _node(self, row: NodeRow) -> Branch:
-        devices = [self._device(one, row) for one in self._devices.get(row.node, ())]
-        healths = {one.health for one in devices}
+        devices = [self._device(device, row) for device in self._devices.get(row.node, ())]
+        healths = {device.health for device in devices}
         alive = UP if healths <= {UP} else UNREACHABLE if healths == {UNREACHABLE} else DEGRADED
         return Branch(
             level="node",
             name=row.name,
             health=DOWN if row.liveness is Liveness.DOWN else alive,
             notes=_notes(row, self._maintenance.get(row.node), self._failovers.get(row.node), self._snapshot.now_ms),
-            used_bytes=sum(one.used_bytes for one in devices),
-            total_bytes=sum(one.total_bytes for one in devices),
+            used_bytes=sum(device.used_bytes for device in devices),
+            total_bytes=sum(device.total_bytes for device in devices),
             cost=self._analysis.cost(Goal.NODE, row.node),
             children=tuple(devices),
         )
@@ -115,14 +117,14 @@ class _Grower:
         )
 
 
-def _parent(level: str, name: str, children: Sequence[Branch], cost: Cost) -> Branch:
-    """It has the health and the notes that all its children share."""
+def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost) -> Branch:
+    """Builds a parent branch, with the health and the notes that all its children share."""
     healths = {child.health for child in children}
     return Branch(
         level=level,
         name=name,
         health=healths.pop() if len(healths) == 1 else DEGRADED,
-        notes=tuple(note for one in children[:1] for note in one.notes if all(note in c.notes for c in children)),
+        notes=tuple(note for first in children[:1] for note in first.notes if all(note in c.notes for c in children)),
         used_bytes=sum(child.used_bytes for child in children),
         total_bytes=sum(child.total_bytes for child in children),
         cost=cost,
@@ -130,8 +132,8 @@ def _parent(level: str, name: str, children: Sequence[Branch], cost: Cost) -> Br
     )
 
 
-def _grouped(things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, list[T]]]:
-    found: dict[str, list[T]] = {}
+def _group_by(things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, list[T]]]:
+    groups: dict[str, list[T]] = {}
     for thing in things:
-        found.setdefault(name(thing), []).append(thing)
-    return sorted(found.items(), key=lambda one: natural(one[0]))
+        groups.setdefault(name(thing), []).append(thing)
+    return sorted(groups.items(), key=lambda item: natural(item[0]))
