@@ -110,7 +110,7 @@ def init(
         if note := interpretation("--at", at, options["at"]):
             sys.stderr.write(note + "\n")
         order = restore_order(from_backup, identity, options, nodes=wait_for_nodes)
-    made = initialise(
+    created = initialise(
         settings,
         cluster_name=cluster_name,
         operator_dir=folder,
@@ -119,33 +119,33 @@ def init(
         shards=shards,
         restore=order,
     )
-    _tell_of(made, cluster_name, settings.node, config, as_json=as_json)
+    _print_cluster(created, cluster_name, settings.node, config, as_json=as_json)
     if order and not as_json:
         say(f"the restore starts once the layout includes {wait_for_nodes} of the nodes; see `dwctl job list`")
 
 
-def _tell_of(made: Initialised, cluster_name: str, node: Node, config: Path | None, *, as_json: bool) -> None:
+def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: Path | None, *, as_json: bool) -> None:
     from dwd.base.ids import hex_id
     from dwd.net.pki.identity import SEALING_FILE
 
-    folder, key_file = made.operator_dir, node.identity_dir / SEALING_FILE
+    folder, key_file = created.operator_dir, node.identity_dir / SEALING_FILE
     facts = {
-        "cluster_id": made.cluster,
-        "node_id": hex_id(made.node),
+        "cluster_id": created.cluster,
+        "node_id": hex_id(created.node),
         "operator_dir": str(folder),
-        "access_key": made.access_key.id,
+        "access_key": created.access_key.id,
         "key_file": str(key_file),
     }
-    named = f" --config {shell_word(config)}" if config else ""
+    config_flag = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
-        else f"cluster {made.cluster} ({cluster_name}) is ready to start\n"
-        f"  this node       {hex_id(made.node)} ({node.name})\n"
+        else f"cluster {created.cluster} ({cluster_name}) is ready to start\n"
+        f"  this node       {hex_id(created.node)} ({node.name})\n"
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
-        f"  access key      {made.access_key.id}  (secret in {folder / 's3.json'})\n"
+        f"  access key      {created.access_key.id}  (secret in {folder / 's3.json'})\n"
         f"  key file        {key_file}  (keep a copy away from this machine, for dwd restore-metadata)\n"
-        f"next: dwd run{named} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
+        f"next: dwd run{config_flag} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
     )
 
 
@@ -172,12 +172,12 @@ def join(
         raise InvalidArgument("token.malformed", message, hint="create one with `dwctl node join-token`") from None
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
-    named = f" --config {shell_word(config)}" if config else ""
+    config_flag = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
         else f"this is now node {facts['node_id']} ({identity.node_name}) of cluster {identity.cluster_id}\n"
-        f"next: dwd run{named} (or start the dwd service)"
+        f"next: dwd run{config_flag} (or start the dwd service)"
     )
 
 
@@ -228,21 +228,21 @@ def recover(
 
     settings = load(config, os.environ)
     become_owner(settings.node.identity_dir, code="recover.not_owner")
-    done = recover_identity(settings, clock=SystemClock(), files=OsFiles(), clock_is_right=clock_is_right)
-    until = datetime.fromtimestamp(done.recovery.until_unix_ms / 1000, UTC)
+    result = recover_identity(settings, clock=SystemClock(), files=OsFiles(), clock_is_right=clock_is_right)
+    until = datetime.fromtimestamp(result.recovery.until_unix_ms / 1000, UTC)
     facts = {
-        "node_id": hex_id(done.identity.node_id),
-        "until_unix_ms": done.recovery.until_unix_ms,
-        "authority": done.recovery.authority,
-        "checked": list(done.checked),
+        "node_id": hex_id(result.identity.node_id),
+        "until_unix_ms": result.recovery.until_unix_ms,
+        "authority": result.recovery.authority,
+        "checked": list(result.checked),
     }
-    named = f" --config {shell_word(config)}" if config else ""
-    lines = [f"node {facts['node_id']} has a certificate valid until {until:%Y-%m-%d %H:%M} UTC", *done.checked]
+    config_flag = f" --config {shell_word(config)}" if config else ""
+    lines = [f"node {facts['node_id']} has a certificate valid until {until:%Y-%m-%d %H:%M} UTC", *result.checked]
     say(
         json.dumps(facts)
         if as_json
         else "\n  ".join(lines)
-        + f"\nnext: repeat this on enough nodes for a quorum, then dwd run{named} on each; they renew automatically"
+        + f"\nnext: repeat this on enough nodes for a quorum, then dwd run{config_flag} on each; they renew automatically"
     )
 
 
@@ -263,13 +263,18 @@ def operator_issue(
     from dwd.runtime.clock import SystemClock
 
     settings = load(config, os.environ)
-    made = asyncio.run(issue(settings, name, role.lower(), out, clock=SystemClock())).admitted
-    facts = {"operator": made.name, "role": made.role, "ends_unix_ms": made.expires_unix_ms, "directory": str(out)}
+    issued = asyncio.run(issue(settings, name, role.lower(), out, clock=SystemClock())).admitted
+    facts = {
+        "operator": issued.name,
+        "role": issued.role,
+        "ends_unix_ms": issued.expires_unix_ms,
+        "directory": str(out),
+    }
     say(
         json.dumps(facts)
         if as_json
         else (
-            f"issued a certificate for operator {made.name} with role {made.role}\nnext: dwctl context use "
+            f"issued a certificate for operator {issued.name} with role {issued.role}\nnext: dwctl context use "
             f"{shell_word(out)}"
         )
     )
@@ -291,7 +296,7 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
     faults = refused or faults_of(settings, OsFiles(), clock=SystemClock())
     warnings = [name.fault for name in former if name.fault not in faults]
     if as_json:
-        say(json.dumps({"faults": [one.told for one in faults], "warnings": [one.told for one in warnings]}))
+        say(json.dumps({"faults": [item.told for item in faults], "warnings": [item.told for item in warnings]}))
     else:
         for warning in warnings:
             say(f"warning: {warning}")
@@ -320,11 +325,9 @@ def print_version(*, asked: bool) -> None:
 
 
 def main(command: typer.Typer = app) -> None:
-    """Run `command` with the arguments of this process. Errors are printed with what to do next, the exit code says
-    their kind.
-    """
-    # Both are read when grpc is imported. Its core else prints beside the log, and passes what it receives through two
-    # threads more: a frame that comes and an answer cost 240 us of processor then, 165 us so.
+    """Runs `command` with this process's arguments. On an error, prints a hint and exits with the matching code."""
+    # Both are read when grpc is imported. Otherwise it prints outside the log, and passes messages through two more
+    # threads. That raises the CPU time of a request and its reply from 165 us to 240 us.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata

@@ -21,19 +21,19 @@ if TYPE_CHECKING:
 @asynccontextmanager
 async def tracing_to_collector(settings: Settings, view: ControlView) -> AsyncIterator[Sender | None]:
     """Traces requests while it is open. Yields None, and does nothing, where no collector is set."""
-    wanted = settings.telemetry
-    if not wanted.otlp_endpoint:
+    telemetry = settings.telemetry
+    if not telemetry.otlp_endpoint:
         yield None
         return
     from dwd.runtime.observability.otlp.sender import Sender  # noqa: PLC0415 - most daemons do not pay for the SDK
 
-    sender = Sender(wanted.otlp_endpoint, node=settings.node.name)
+    sender = Sender(telemetry.otlp_endpoint, node=settings.node.name)
 
-    def send(kept: sampling.Kept) -> bool:
+    def send(trace: sampling.Kept) -> bool:
         topology = view.topology_or_none()
-        return sender.send_trace(kept, {row.node: row.name for row in topology.nodes} if topology else {})
+        return sender.send_trace(trace, {row.node: row.name for row in topology.nodes} if topology else {})
 
-    sampling.install(sampling.Sampler(send, slow_seconds=wanted.trace_slow_seconds, share=wanted.trace_share))
+    sampling.install(sampling.Sampler(send, slow_seconds=telemetry.trace_slow_seconds, share=telemetry.trace_share))
     try:
         yield sender
     finally:

@@ -1,4 +1,4 @@
-"""One node: every part built, started and stopped here, in the order in which they need each other.
+"""Builds, starts and stops all components of a node, in dependency order.
 
     files, devices, log -> raft host -> metadata -> block store -> objects -> S3 listener
                      gRPC server (raft, metadata, fragments, admin), admin HTTP, background workers
@@ -46,7 +46,7 @@ from dwd.runtime.tasks import Tasks
 _log = structlog.get_logger("dwd.node")
 
 READY_SECONDS = 0.1
-"""How often a starting node looks whether it is ready, to tell its supervisor."""
+"""How often a starting node checks whether it is ready, so that it can notify its supervisor."""
 SET_UP_CHECK = "setup"
 
 SetUp = Callable[[AdminContext], Awaitable[None]]
@@ -54,7 +54,10 @@ SetUp = Callable[[AdminContext], Awaitable[None]]
 
 
 class Daemon:
-    """`start` once, `stop` always (also after a failed start). `on_stop` is called when the node must end itself."""
+    """A running node. Call `start` once, and always call `stop`, even after a failed start.
+
+    `on_stop` is called when the node must shut itself down.
+    """
 
     def __init__(
         self,
@@ -78,7 +81,7 @@ class Daemon:
         self.failure: BaseException | None = None
 
     async def start(self) -> None:
-        """Returns once everything listens; readiness comes when the cluster is reached. Raises DwError."""
+        """Starts all components and listeners. The node is ready once it reaches the cluster. Raises DwError."""
         stack = self._stack
         require_nothing_to_restore(self._settings, self._ports.disk.files)
         node_context = load_context(self._settings, self._ports, self._fail)
@@ -131,7 +134,7 @@ class Daemon:
             _ = tasks.spawn(self._ping(), name="watchdog")
 
     async def stop(self) -> None:
-        """Takes leave of clients and peers, and then stops everything that was started, last first."""
+        """Begins a graceful shutdown, and then stops all started components in reverse order."""
         if self._readiness is not None:
             self._readiness.cancel()
         async with self._stack:
@@ -139,7 +142,7 @@ class Daemon:
                 await self._shutdown.begin(failed=self.failure is not None)
 
     def listening(self) -> dict[str, str]:
-        """Return what to log: where this node listens, and who it is."""
+        """Returns this node's id and listening addresses, for the log."""
         if self._listeners is None:
             return {}
         addresses = self._listeners.addresses
@@ -185,7 +188,7 @@ class Daemon:
 
 
 def _require_current_metadata(context: NodeContext, storage: Storage) -> None:
-    """A disk that has not opened delays this check only if data_dir is known to be an older copy."""
+    """Checks that the metadata is not outdated. Waits for slow disks only if data_dir is known to be an old copy."""
     lacks_disks = any(slot.device is None for slot in storage.devices.slots)
     require_not_behind(
         context.settings,

@@ -165,9 +165,7 @@ class RestServer:
             Route(method=endpoint.operation.method, template=endpoint.operation.path, target=endpoint)
             for endpoint in endpoints
         )
-        self._blob_operations = frozenset(
-            endpoint.operation.name for endpoint in endpoints if endpoint.operation.tag == BLOBS
-        )
+        self._blob_operations = frozenset(item.operation.name for item in endpoints if item.operation.tag == BLOBS)
 
     async def _load_endpoints(self) -> None:
         async with self._loading:

@@ -66,7 +66,7 @@ class DeviceSetup:
 
 
 class DeviceOpener:
-    """Its owner runs at most one call at a time for each directory."""
+    """Opens and formats this node's device directories. Run at most one call at a time for each directory."""
 
     def __init__(self, setup: DeviceSetup, configured: Sequence[DeviceSettings]) -> None:
         self._setup = setup

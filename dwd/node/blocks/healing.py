@@ -1,4 +1,4 @@
-"""What heals the blocks of the shards this node leads: walk, queue, repairs, repair log and pace."""
+"""Builds the components that repair the blocks of the shards that this node leads."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ async def open_healing(
     router: FragmentRouter,
     catalogue: ClientCatalogue,
 ) -> AsyncIterator[HealContext]:
-    """Put together what heals blocks. Raises StorageFailed: the repair log cannot be opened."""
+    """Builds the repair components. Raises StorageFailed if the repair log cannot be opened."""
     settings, clock, meta = node_context.settings, node_context.clock, catalogue.client
     queue = HealQueue(clock)
     store.reports.on_report = changes.notify  # also for those from gateway workers and device processes
@@ -133,7 +133,7 @@ def _build_rebuilder(
     store: ErasureBlockStore,
     router: FragmentRouter,
 ) -> NodeRebuilder:
-    """Rebuilds run in the processes of the devices, if these have any."""
+    """Builds the rebuilder. Rebuilds run in the device processes, if there are any."""
     settings, clock = node_context.settings, node_context.clock
     rebuilder = Rebuilder(
         topology=topology,
@@ -164,7 +164,7 @@ def _build_rebuilder(
 
 
 async def _find_nearly_full(fleet: GrpcFleet) -> set[DeviceId]:
-    """Ignores the space that other programs use on a shared file system."""
+    """Returns the nearly full devices, ignoring the space that other programs use on a shared file system."""
     spaces = await fleet.spaces()
     return {device for device, space in spaces.items() if space.free < FREE_SHARE_MIN * (space.free + space.used)}
 
@@ -178,7 +178,7 @@ def _build_presence(
 
 
 def follow_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
-    """Apply the pace that operators set to this node's devices, now and whenever it changes."""
+    """Applies the pace that operators set to this node's devices, now and whenever it changes."""
 
     def follow() -> None:
         topology = view.topology_or_none()

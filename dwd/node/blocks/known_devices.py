@@ -19,7 +19,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class KnownDevices:
-    """The record. If it cannot be read, it starts empty, and `is_damaged` is set."""
+    """The contents of devices.json. If the file exists but is unreadable, `is_damaged` is set and it starts empty."""
 
     def __init__(self, file: Path) -> None:
         self._file = file

@@ -1,9 +1,9 @@
-"""Workers that keep layouts going: a new one when the members changed, the old ones retired.
+"""Workers that create a new layout when the set of devices changes, and retire old layouts.
 
 Devices that are merely down stay in a layout: what they miss goes to others as hand-offs. Several that come or go
-within a short time make one layout. Where an operator wants to have a say (`layout.automatic` off), it is staged.
+within a short time make one layout. If `layout.automatic` is off, it is only staged.
 
-How a layout retires, in this order, so that no row ever names one that nobody knows:
+A layout is retired in this order, so that no row ever refers to an unknown layout:
 1. the next one has been in force for a while, so writes that were placed before are answered or given up;
 2. every shard takes a fence: from then on no row may begin to name it;
 3. every shard, asked after that, names it in no row of a block, live or waiting for collection;
@@ -35,7 +35,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 SETTLE_TIMES_MAX = 10
-"""Changes that go on put a layout off by so many times the settling time at most."""
+"""Continuous changes delay a new layout by at most this multiple of the settling time."""
 ASK_SECONDS = 5.0
 
 _log = structlog.get_logger("dwd.blocks")
@@ -43,7 +43,7 @@ _Members = tuple[LayoutDevice, ...]
 
 
 class LayoutWorker:
-    """Worker "blocks.layout": a layout over exactly the devices that are members and take data."""
+    """The worker that keeps the layout equal to the set of member devices that accept data."""
 
     name = "blocks.layout"
 
@@ -53,11 +53,11 @@ class LayoutWorker:
         self._clock = clock
         self._settle_seconds = settle_seconds
         self._seen: tuple[_Members, float, float] | None = None
-        """Members that no layout stands for yet, since when they are these, and since when they are others."""
+        """The members that await a layout, the time of their last change, and the time of the first change."""
 
     @property
     def idle_seconds(self) -> float:
-        """Return how long to rest: less while members settle."""
+        """The polling interval, which is shorter while a change is settling."""
         return IDLE_SECONDS if self._seen is None else min(IDLE_SECONDS, max(0.1, self._settle_seconds / 2))
 
     @property
@@ -76,13 +76,13 @@ class LayoutWorker:
         if not wanted or (previous is not None and previous.devices == wanted):
             self._seen = None
             return await self._drop() if stale else Progress.IDLE
-        if previous is not None and not self._settled(wanted):
+        if previous is not None and not self._has_settled(wanted):
             return Progress.IDLE
         if not AUTOMATIC_LAYOUT.of(topology) and previous is not None:
             return Progress.IDLE if staged is not None and not stale else await self._stage(wanted, previous)
         return await self._apply(wanted, previous)
 
-    def _settled(self, wanted: _Members) -> bool:
+    def _has_settled(self, wanted: _Members) -> bool:
         now = self._clock.monotonic()
         if self._seen is None:
             self._seen = (wanted, now, now)
@@ -100,7 +100,7 @@ class LayoutWorker:
         layout = await self._plan(wanted, previous)
         try:
             await self._meta.control(
-                ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)), deadline=self._deadline()
+                ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)), deadline=self._make_deadline()
             )
         except Conflict:
             return Progress.THROTTLED
@@ -111,7 +111,7 @@ class LayoutWorker:
         layout = await self._plan(wanted, previous)
         try:
             await self._meta.control(
-                StageLayout(epoch=layout.epoch, layout=encode_layout(layout)), deadline=self._deadline()
+                StageLayout(epoch=layout.epoch, layout=encode_layout(layout)), deadline=self._make_deadline()
             )
         except Conflict:
             return Progress.THROTTLED
@@ -119,21 +119,21 @@ class LayoutWorker:
         return Progress.BUSY
 
     async def _drop(self) -> Progress:
-        await self._meta.control(DropStagedLayout(), deadline=self._deadline())
+        await self._meta.control(DropStagedLayout(), deadline=self._make_deadline())
         return Progress.BUSY
 
-    def _deadline(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + PROPOSE_SECONDS
 
 
 class RetireWorker:
-    """Worker "blocks.retire": retires the layouts that no block lies by any more, oldest first."""
+    """The worker that retires the layouts that no block uses any more, oldest first."""
 
     name = "blocks.retire"
     idle_seconds = 5.0
 
     def __init__(self, *, meta: MetaClient, clock: Clock, after_seconds: float) -> None:
-        """Retire layouts. `after_seconds`: how long the next layout must have been in force."""
+        """`after_seconds` is how long a layout must be in force before its predecessor may retire."""
         self._meta = meta
         self._clock = clock
         self._after_ms = int(after_seconds * 1000)
@@ -150,53 +150,53 @@ class RetireWorker:
     async def work(self) -> Progress:
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        below = self._old_enough()
+        below = self._find_retirable_bound()
         if below is None:
             return Progress.IDLE
-        below = min(below, await self._oldest_in_use(below))
-        if not self._in_use_below(below):
+        below = min(below, await self._read_oldest_epoch(below))
+        if not self._has_live_layout_below(below):
             return Progress.IDLE
         for group in self._meta.shards():
-            await self._meta.shard(group, FenceLayouts(below=below), deadline=self._deadline())
-        below = min(below, await self._oldest_in_use(below))
-        if not self._in_use_below(below):
+            await self._meta.shard(group, FenceLayouts(below=below), deadline=self._make_deadline())
+        below = min(below, await self._read_oldest_epoch(below))
+        if not self._has_live_layout_below(below):
             return Progress.IDLE  # a write that came before the fence: once it is moved, this goes on
         try:
-            await self._meta.control(RetireLayouts(below=below), deadline=self._deadline())
+            await self._meta.control(RetireLayouts(below=below), deadline=self._make_deadline())
         except Busy:
             return Progress.THROTTLED
         _log.info("layouts retired", below=below)
         return Progress.BUSY
 
-    def _old_enough(self) -> LayoutEpoch | None:
-        """Return the newest epoch whose predecessors may all retire as far as time goes."""
+    def _find_retirable_bound(self) -> LayoutEpoch | None:
+        """Returns the newest epoch whose predecessors are all old enough to retire."""
         rows = [row for row in self._meta.view.topology().layouts if not row.retired]
-        now, found = self._clock.unix_ms(), None
+        now, epoch = self._clock.unix_ms(), None
         for successor in rows[1:]:
             if now - stamp_ms(successor.applied) < self._after_ms:
                 break
-            found = successor.epoch
-        return found
+            epoch = successor.epoch
+        return epoch
 
-    def _in_use_below(self, below: LayoutEpoch) -> bool:
+    def _has_live_layout_below(self, below: LayoutEpoch) -> bool:
         return any(row.epoch < below and not row.retired for row in self._meta.view.topology().layouts)
 
-    async def _oldest_in_use(self, default: LayoutEpoch) -> LayoutEpoch:
-        """Return the oldest epoch that any shard names, by a linearizable answer of each. Raises Unavailable."""
+    async def _read_oldest_epoch(self, default: LayoutEpoch) -> LayoutEpoch:
+        """Returns the oldest epoch that any shard uses, from linearizable reads. Raises Unavailable."""
         oldest = default
         for group in self._meta.shards():
-            counts = await self._meta.read_group(group, GetCounts(), deadline=self._deadline())
+            counts = await self._meta.read_group(group, GetCounts(), deadline=self._make_deadline())
             oldest = min([oldest, *(use.epoch for use in counts.epochs if use.blocks)])
-            if not self._in_use_below(oldest):
+            if not self._has_live_layout_below(oldest):
                 break  # nothing can retire, so the other shards need not be woken
         return oldest
 
-    def _deadline(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + ASK_SECONDS
 
 
 class FenceWorker:
-    """Worker "blocks.fence", on every node: raises the fences of its devices when layouts retire."""
+    """The worker on every node that fences retired layouts on the local devices."""
 
     name = "blocks.fence"
     idle_seconds = 10.0

@@ -1,4 +1,4 @@
-"""Asks the shards which rows blocks have now: what the orphan sweep must hear "no" from twice."""
+"""Looks up blocks in their shards. The orphan sweep deletes a fragment only after two negative lookups."""
 
 from __future__ import annotations
 
@@ -20,18 +20,19 @@ class MetaBlockOwner:
         self._catalogue = catalogue
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> Mapping[BlockId, StoredBlock]:
-        """Read the rows from the shards which now own the keys. Raises when one does not answer, or this copy of
-        control, which says who owns what, is not fresh.
+        """Reads the blocks' rows from the shards that now own their keys.
+
+        Raises if a shard does not respond, or if the local copy of the shard map may be stale.
         """
         self._meta.freshness.require()
         by_group: dict[GroupId, list[BlockId]] = defaultdict(list)
         for block, owner in blocks:
             by_group[self._meta.view.group_of(owner.bucket, owner.key)].append(block)
-        found: dict[BlockId, StoredBlock] = {}
+        rows: dict[BlockId, StoredBlock] = {}
         for group, wanted in by_group.items():
             answer = await self._catalogue.find(group, tuple(wanted), deadline=deadline)
-            found.update({owned.stored.block: owned.stored for owned in answer.blocks})
-        return found
+            rows.update({owned.stored.block: owned.stored for owned in answer.blocks})
+        return rows
 
     async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
         groups = {self._meta.view.group_of(owner.bucket, owner.key) for owner in owners}

@@ -1,4 +1,4 @@
-"""Connects the pins of this node's reads with the other nodes."""
+"""Shares pins between nodes. A pin protects a block from garbage collection while it is being read."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ NEARLY_FULL_RESERVES = 1.5
 
 
 def may_have_pins(row: NodeRow, unix_ms: int) -> bool:
-    """A node that is down may only be paused or cut off. One that an operator has drained is taken to be stopped."""
+    """Returns whether the node may still be reading blocks.
+
+    A node that recently went down may only be paused or partitioned. If it was drained, it is assumed to be stopped.
+    """
     if row.liveness is not Liveness.DOWN:
         return True
     return row.standing is NodeStanding.ACTIVE and unix_ms - stamp_ms(row.liveness_since) < 1000 * SILENCE_SECONDS

@@ -1,4 +1,4 @@
-"""What this node's block store tells operators: its devices and how its blocks stand."""
+"""Reports this node's devices and block health to operators."""
 
 from __future__ import annotations
 
@@ -44,10 +44,10 @@ class NodeBlockReports:
         self._clock = clock
 
     async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
-        stats = {found.device: found for found in await self._local.stats(recount=recount)}
+        stats = {usage.device: usage for usage in await self._local.stats(recount=recount)}
         reports = []
         for device in self._devices.local():
-            found = stats.get(device.device)
+            usage = stats.get(device.device)
             reports.append(
                 DeviceReport(
                     device=device.device,
@@ -56,16 +56,16 @@ class NodeBlockReports:
                     failed=device.failed,
                     missing=device.missing,
                     file_system_id=self._file_system_ids.get(device.device, 0),
-                    used=found.live_bytes if found is not None else 0,
-                    free=found.available_bytes if found is not None else 0,
-                    total=found.total_bytes if found is not None else 0,
-                    fragments=found.fragments if found is not None else 0,
+                    used=usage.live_bytes if usage is not None else 0,
+                    free=usage.available_bytes if usage is not None else 0,
+                    total=usage.total_bytes if usage is not None else 0,
+                    fragments=usage.fragments if usage is not None else 0,
                     read_only=device.read_only,
-                    rebuilding=found is not None and found.state is DeviceState.REBUILDING,
-                    reserve=found.reserve_bytes if found is not None else 0,
-                    errors=found.errors if found is not None else 0,
-                    full_seconds=found.full_seconds if found is not None else None,
-                    hung=found is not None and found.hung,
+                    rebuilding=usage is not None and usage.state is DeviceState.REBUILDING,
+                    reserve=usage.reserve_bytes if usage is not None else 0,
+                    errors=usage.errors if usage is not None else 0,
+                    full_seconds=usage.full_seconds if usage is not None else None,
+                    hung=usage is not None and usage.hung,
                 )
             )
         return tuple(reports)
@@ -78,5 +78,5 @@ class NodeBlockReports:
         return Exposure(degraded=tally.degraded, at_risk=tally.at_risk, uncounted=self._walker.uncounted())
 
     async def remaining_on(self, devices: Collection[DeviceId]) -> Remaining:
-        """Count what the rows of all shards still place on these devices. Raises Unavailable, DeadlineExceeded."""
+        """Counts what the rows of all shards still place on these devices. Raises Unavailable, DeadlineExceeded."""
         return await remaining_on(self._meta, self._topology, devices, deadline=self._clock.monotonic() + PAGE_SECONDS)

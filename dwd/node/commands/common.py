@@ -43,7 +43,7 @@ def refusing_bad_values() -> Iterator[None]:
     try:
         yield
     except UnicodeEncodeError as error:
-        if (word := next((one for one in sys.argv if not one.isprintable()), None)) is None:
+        if (word := next((argument for argument in sys.argv if not argument.isprintable()), None)) is None:
             raise
         raise InvalidArgument("node.argument", f"{word[:40]!a} is not valid UTF-8", hint="check the locale") from error
     except OSError as error:

@@ -33,10 +33,10 @@ def about(as_json: JsonFlag = False) -> None:
         "follows": THIS_SERIES.follows,
         "version": THIS_SERIES.version,
         "wire": asdict(WIRE),
-        "formats": [asdict(one) for one in FORMATS],
-        "migrations": [asdict(one) for one in MIGRATIONS],
+        "formats": [asdict(entry) for entry in FORMATS],
+        "migrations": [asdict(entry) for entry in MIGRATIONS],
     }
-    window = ", ".join(f"{one.name} (active version {one.version})" for one in SERIES)
+    window = ", ".join(f"{entry.name} (active version {entry.version})" for entry in SERIES)
     lines = [
         f"dwd {THIS}",
         f"  cluster versions  {window}",
@@ -44,12 +44,12 @@ def about(as_json: JsonFlag = False) -> None:
         f"  wire versions     {WIRE}",
         "migrations",
         *(
-            f"  {one.number:>4}  {one.name}: {one.kind}, at version {one.version}"
-            + (f"; irreversible. {one.irreversible}" if one.irreversible else "")
-            for one in MIGRATIONS
+            f"  {entry.number:>4}  {entry.name}: {entry.kind}, at version {entry.version}"
+            + (f"; irreversible. {entry.irreversible}" if entry.irreversible else "")
+            for entry in MIGRATIONS
         ),
         "formats",
-        *(f"  {one.version:>4}  {one.name}" for one in FORMATS),
+        *(f"  {entry.version:>4}  {entry.name}" for entry in FORMATS),
     ]
     say(json.dumps(facts) if as_json else "\n".join(lines))
 
@@ -65,7 +65,7 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         from dwd.node.config.load import load
 
     settings = load(config, os.environ)
-    verdict = _tried(settings)
+    verdict = _run_trial(settings)
     lines = [
         *map(str, verdict.faults),
         *(f"note: {note}" for note in verdict.notes),
@@ -91,7 +91,7 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         from dwd.runtime.os_files import OsFiles
 
     settings, _, refused = load_with_faults(config, os.environ)
-    faults = refused or faults_of(settings, OsFiles(), clock=SystemClock()) or _tried(settings).faults
+    faults = refused or faults_of(settings, OsFiles(), clock=SystemClock()) or _run_trial(settings).faults
     series = {"series": THIS_SERIES.name, "follows": THIS_SERIES.follows, "version": THIS_SERIES.version}
     lines = [*map(str, faults), f"dwd {THIS} {'cannot' if faults else 'can'} run this node"]
     say(json.dumps({**series, "faults": [fault.told for fault in faults]}) if as_json else "\n".join(lines))
@@ -99,7 +99,7 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         raise typer.Exit(Exit.USAGE)
 
 
-def _tried(settings: Settings) -> TrialResult:
+def _run_trial(settings: Settings) -> TrialResult:
     with importing():
         from dwd.node.data_dir.ownership import become_owner
         from dwd.node.upgrade.trial import Trial
@@ -131,21 +131,21 @@ def migrate(
     with importing():
         from dwd.node.upgrade.migrate import migrate_node
 
-    done = migrate_node(config, os.environ, dry_run=dry_run)
-    lines = [_line(run, done.version, dry_run=dry_run) for run in done.runs] or ["nothing to migrate"]
+    result = migrate_node(config, os.environ, dry_run=dry_run)
+    lines = [_format_run(run, result.version, dry_run=dry_run) for run in result.runs] or ["nothing to migrate"]
     facts = {
-        "version": done.version,
+        "version": result.version,
         "dry_run": dry_run,
-        "runs": [_told(run) for run in done.runs],
-        "notes": done.notes,
-        "applied": [asdict(row) for row in done.applied],
+        "runs": [_encode_run(run) for run in result.runs],
+        "notes": result.notes,
+        "applied": [asdict(row) for row in result.applied],
     }
-    say(json.dumps(facts) if as_json else "\n".join([*lines, *(f"note: {note}" for note in done.notes)]))
-    if error := next((run.error for run in done.runs if run.error), None):
+    say(json.dumps(facts) if as_json else "\n".join([*lines, *(f"note: {note}" for note in result.notes)]))
+    if error := next((run.error for run in result.runs if run.error), None):
         raise typer.Exit(exit_code(error))
 
 
-def _line(run: Run, version: int, *, dry_run: bool) -> str:
+def _format_run(run: Run, version: int, *, dry_run: bool) -> str:
     head = f"{run.migration} {run.direction} on {run.target}"
     if run.error is not None:
         return f"{head}: failed: {run.error}" + (f"\n  next: {run.error.hint}" if run.error.hint else "")
@@ -155,7 +155,7 @@ def _line(run: Run, version: int, *, dry_run: bool) -> str:
     return f"{head}: {outcome} ({unit}: {run.rows:,}; {run.seconds:.2f} s)"
 
 
-def _told(run: Run) -> dict[str, object]:
+def _encode_run(run: Run) -> dict[str, object]:
     error = run.error and {"code": run.error.code, "message": run.error.message, "hint": run.error.hint}
     return {
         "migration": asdict(run.migration),

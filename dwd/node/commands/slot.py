@@ -36,8 +36,8 @@ def keygen(
 
     key, public = write_signing_key(file), Path(f"{file}.pub")
     write_private(public, f"{key}\n".encode(), mode=0o644)
-    said = f"keep {file} secret\nnext, on every node: dwd slot trust {public.name}"
-    say(json.dumps({"public_key": key, "file": str(public)}) if as_json else said)
+    message = f"keep {file} secret\nnext, on every node: dwd slot trust {public.name}"
+    say(json.dumps({"public_key": key, "file": str(public)}) if as_json else message)
 
 
 @app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.3.0.slot")
@@ -56,8 +56,8 @@ def pack(
 
     manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
     facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
-    said = f"{out} contains {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
-    say(json.dumps(facts) if as_json else f"{said}\nnext, on every node: dwd slot install {shell_word(out.name)}")
+    summary = f"{out} contains {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
+    say(json.dumps(facts) if as_json else f"{summary}\nnext, on every node: dwd slot install {shell_word(out.name)}")
 
 
 @app.command(epilog="Example: dwd slot trust release.key.pub")
@@ -70,8 +70,8 @@ def trust(
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
     changed = ReleaseDirectory(slots).trust(file)
-    said = f"{file.stem} is {'now' if changed else 'already'} trusted"
-    say(json.dumps({"key": file.stem, "changed": changed}) if as_json else said)
+    message = f"{file.stem} is {'now' if changed else 'already'} trusted"
+    say(json.dumps({"key": file.stem, "changed": changed}) if as_json else message)
 
 
 @app.command(epilog="Example: dwd slot install dwd-1.3.0.slot")
@@ -93,7 +93,7 @@ def install(
                 typer.echo(step, err=True)
 
     done = installer.install(ReleaseDirectory(slots), artefact, libraries=libraries, report=report)
-    _tell_shelved(done, as_json=as_json)
+    _print_installed(done, as_json=as_json)
 
 
 @app.command(epilog="Example: dwd slot adopt /opt/dwd")
@@ -106,13 +106,13 @@ def adopt(
     from dwd.features.upgrade.slots import installer
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    _tell_shelved(installer.adopt(ReleaseDirectory(slots), environment), as_json=as_json)
+    _print_installed(installer.adopt(ReleaseDirectory(slots), environment), as_json=as_json)
 
 
-def _tell_shelved(done: InstallResult, *, as_json: bool) -> None:
-    facts = {"release": str(done.slot.release), "path": str(done.slot.path), "changed": done.changed}
-    said = f"{done.slot.release} is {'now' if done.changed else 'already'} in {done.slot.path}"
-    say(json.dumps(facts) if as_json else said)
+def _print_installed(result: InstallResult, *, as_json: bool) -> None:
+    facts = {"release": str(result.slot.release), "path": str(result.slot.path), "changed": result.changed}
+    message = f"{result.slot.release} is {'now' if result.changed else 'already'} in {result.slot.path}"
+    say(json.dumps(facts) if as_json else message)
 
 
 @app.command("list", epilog="Example: dwd slot list --config /etc/dwd/dwd.toml")
@@ -155,8 +155,8 @@ def activate(
             settings, config, ReleaseDirectory(slots), wanted, force=force, clock=SystemClock(), report=report
         )
     )
-    said = f"{wanted} is running" if serves else f"{wanted} is active, but no supervisor is running\nnext: dwd slot run"
-    say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else said)
+    text = f"{wanted} is running" if serves else f"{wanted} is active, but no supervisor is running\nnext: dwd slot run"
+    say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else text)
 
 
 @app.command(epilog="Example: dwd slot remove 1.1.0 --config /etc/dwd/dwd.toml")
@@ -173,7 +173,7 @@ def remove(
     from dwd.base.releases import Release
     from dwd.features.upgrade.slots import cleanup
 
-    wanted, link = Release.parse(release), _link(config, slots)
+    wanted, link = Release.parse(release), _open_active_link(config, slots)
     cleanup.remove(link.release_dir, link.read(), wanted, force=force)
     say(json.dumps({"removed": [str(wanted)]}) if as_json else f"removed {wanted}")
 
@@ -183,14 +183,14 @@ def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: Json
     """Remove releases older than both the active release and the rollback target. Run it as root."""
     from dwd.features.upgrade.slots import cleanup
 
-    link = _link(config, slots)
+    link = _open_active_link(config, slots)
     done = cleanup.prune(link.release_dir, link.read())
     removed, kept = list(map(str, done.removed)), {str(release): why for release, why in done.kept.items()}
     lines = [f"removed {', '.join(removed) or 'nothing'}", *(f"kept {name}: {why}" for name, why in kept.items())]
     say(json.dumps({"removed": removed, "kept": kept}) if as_json else "\n".join(lines))
 
 
-def _link(config: Path | None, slots: Path) -> ActiveLink:
+def _open_active_link(config: Path | None, slots: Path) -> ActiveLink:
     from dwd.features.upgrade.slots.link import ActiveLink
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node.config.load import load_leniently

@@ -1,4 +1,4 @@
-"""Says what a setting accepts, as rules that are read from its declaration."""
+"""Derives the rules for a setting's valid values from its declaration."""
 
 from __future__ import annotations
 
@@ -36,26 +36,28 @@ def broken_rule(field: FieldInfo, error_type: str) -> tuple[str, str]:
 
 
 def range_of(field: FieldInfo) -> str:
-    """The bounds of a setting, as people read them: "from 20 to 1000"; empty where it has none."""
+    """Describes a setting's bounds, such as "from 20 to 1000". Returns an empty string if it has none."""
     low = next((m.ge for m in field.metadata if getattr(m, "ge", None) is not None), None)
     high = next((m.le for m in field.metadata if getattr(m, "le", None) is not None), None)
     above = next((m.gt for m in field.metadata if getattr(m, "gt", None) is not None), None)
     if above is not None:
-        return f"above {_shown(above, field)}" + ("" if high is None else f", up to {_shown(high, field)}")
+        return f"above {_format_bound(above, field)}" + (
+            "" if high is None else f", up to {_format_bound(high, field)}"
+        )
     if low is None:
-        return "" if high is None else f"up to {_shown(high, field)}"
-    return f"from {_shown(low, field)}" + ("" if high is None else f" to {_shown(high, field)}")
+        return "" if high is None else f"up to {_format_bound(high, field)}"
+    return f"from {_format_bound(low, field)}" + ("" if high is None else f" to {_format_bound(high, field)}")
 
 
 def is_automatic(field: FieldInfo) -> bool:
-    return any(isinstance(one, Auto) for one in field.metadata)
+    return any(isinstance(constraint, Auto) for constraint in field.metadata)
 
 
 def is_size(field: FieldInfo) -> bool:
     return any("_size" in repr(m) for m in field.metadata)
 
 
-def _shown(bound: float, field: FieldInfo) -> str:
+def _format_bound(bound: float, field: FieldInfo) -> str:
     if is_size(field):
         return format_bytes(int(bound))
     return f"{bound:g}" if isinstance(bound, float) else str(bound)
@@ -66,7 +68,7 @@ def rules_of(field: FieldInfo) -> Iterator[tuple[str, str]]:
     kinds = (field.annotation, get_origin(field.annotation), *get_args(field.annotation))
     choices = next((kind for kind in kinds if isinstance(kind, type) and issubclass(kind, Enum)), None)
     if choices is not None:
-        yield "choice", " or ".join(str(one.value) for one in choices)
+        yield "choice", " or ".join(str(choice.value) for choice in choices)
     elif is_size(field):
         yield "size", "bytes, or a size like 64MiB"
     else:

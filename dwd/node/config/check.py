@@ -1,6 +1,6 @@
-"""What only the machine can tell about settings: directories, ports, certificates, the clock.
+"""Checks the settings against this machine's directories, ports, certificates and clock.
 
-For `dwd check-config`, and for the daemon before it starts. Changes nothing; blocks for a moment.
+`dwd check-config` and the starting daemon run these checks. They change nothing, but block briefly.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ LATEST = datetime(2100, 1, 1, tzinfo=UTC)
 
 
 def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -> list[Fault]:
-    """All faults. `own_ports`: those at which this node's daemon listens already; they are its to have again."""
+    """Returns all problems found. Skips `own_ports`, on which this node's daemon already listens."""
     return [
         *_clock(clock),
-        *_fips(settings),
-        *_directories(settings),
-        *_identity(settings, clock),
-        *_certificates(settings, clock),
-        *_hook(settings.upgrade.hook),
+        *_check_fips(settings),
+        *_check_directories(settings),
+        *_check_identity(settings, clock),
+        *_check_certificates(settings, clock),
+        *_check_hook(settings.upgrade.hook),
         *_listeners(settings, own_ports),
     ]
 
@@ -51,7 +51,7 @@ def _clock(clock: Clock) -> Iterator[Fault]:
         )
 
 
-def _fips(settings: Settings) -> Iterator[Fault]:
+def _check_fips(settings: Settings) -> Iterator[Fault]:
     if settings.crypto.fips:
         try:
             require_fips(OpenSsl())
@@ -59,18 +59,18 @@ def _fips(settings: Settings) -> Iterator[Fault]:
             yield Fault(path="crypto.fips", message=error.message, hint=error.hint)
 
 
-def _hook(program: Path | None) -> Iterator[Fault]:
+def _check_hook(program: Path | None) -> Iterator[Fault]:
     if program is not None and not (os.access(program, os.X_OK) and portable.is_file(program)):
         yield Fault(path="upgrade.hook", message=f"{program} is not executable by this user")
 
 
-def _directories(settings: Settings) -> Iterator[Fault]:
-    yield from _creatable("node.data_dir", settings.node.data_dir)
-    yield from _creatable("node.identity_dir", settings.node.identity_dir)
+def _check_directories(settings: Settings) -> Iterator[Fault]:
+    yield from _check_creatable("node.data_dir", settings.node.data_dir)
+    yield from _check_creatable("node.identity_dir", settings.node.identity_dir)
     for index, device in enumerate(settings.device):
         place = f"device[{index}].path"
         if device.path == settings.default_device_path:
-            yield from _creatable(place, device.path)
+            yield from _check_creatable(place, device.path)
         elif not portable.is_dir(device.path):
             yield Fault(
                 path=place,
@@ -81,8 +81,8 @@ def _directories(settings: Settings) -> Iterator[Fault]:
             yield Fault(path=place, message=f"{device.path} is not writable by this user")
 
 
-def _creatable(place: str, path: Path) -> Iterator[Fault]:
-    """The directory, or where it would be made, must be writable."""
+def _check_creatable(place: str, path: Path) -> Iterator[Fault]:
+    """Checks that the directory, or else its nearest existing parent, is writable."""
     existing = path
     try:
         while not portable.exists(existing) and existing != existing.parent:
@@ -97,8 +97,8 @@ def _creatable(place: str, path: Path) -> Iterator[Fault]:
         yield Fault(path=place, message=f"{what} by this user")
 
 
-def _identity(settings: Settings, clock: Clock) -> Iterator[Fault]:
-    """A node without an identity is no fault of its settings; a broken or expired one is."""
+def _check_identity(settings: Settings, clock: Clock) -> Iterator[Fault]:
+    """Reports a damaged or expired identity. A missing one is not an error."""
     directory = settings.node.identity_dir
     try:
         if identity.exists(directory):
@@ -109,7 +109,7 @@ def _identity(settings: Settings, clock: Clock) -> Iterator[Fault]:
         yield Fault(path="node.identity_dir", message=f"cannot read {directory}: {error.strerror}")
 
 
-def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
+def _check_certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
     tls = settings.tls
     for listener, certificate, key in (
         ("s3", tls.s3_certificate, tls.s3_key),
@@ -121,12 +121,12 @@ def _certificates(settings: Settings, clock: Clock) -> Iterator[Fault]:
         unreadable = [
             Fault(path=f"tls.{listener}_{name}", message=f"cannot read {path}: {reason}")
             for name, path in (("certificate", certificate), ("key", key))
-            if (reason := _unreadable(path)) is not None
+            if (reason := _find_read_error(path)) is not None
         ]
-        yield from unreadable or _pair(listener, certificate, key, clock)
+        yield from unreadable or _check_key_pair(listener, certificate, key, clock)
 
 
-def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator[Fault]:
+def _check_key_pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator[Fault]:
     try:
         check_validity(load_certificate(read_keys(certificate)), clock, what=str(certificate))
     except DwError as error:
@@ -141,7 +141,7 @@ def _pair(listener: str, certificate: Path, key: Path, clock: Clock) -> Iterator
         yield Fault(path=f"tls.{listener}_key", message=f"{key} is world-readable", hint=f"chmod 640 {shell_word(key)}")
 
 
-def _unreadable(path: Path) -> str | None:
+def _find_read_error(path: Path) -> str | None:
     try:
         read_keys(path)
     except OSError as error:
@@ -153,12 +153,12 @@ def _listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]
     for name, address in settings.bound.items():
         if address.port in own_ports:
             continue
-        reason = _cannot_bind(address)
+        reason = _find_bind_error(address)
         if reason is not None:
             yield Fault(path=name, message=f"cannot listen on {address}: {reason}", hint="see `ss -ltnp`")
 
 
-def _cannot_bind(address: Address) -> str | None:
+def _find_bind_error(address: Address) -> str | None:
     try:
         family, kind, protocol, _, target = socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE

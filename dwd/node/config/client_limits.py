@@ -1,4 +1,4 @@
-"""Chooses the limits on clients that the settings leave to the machine."""
+"""Chooses the client limits that are not configured, based on this machine's resources."""
 
 from __future__ import annotations
 
@@ -22,24 +22,24 @@ WORKER_REQUESTS_MIN = 128
 
 
 def choose_s3_connections(settings: Settings) -> int:
-    """Returns the node's limit, if it has the descriptors."""
+    """Returns the node's limit on S3 connections, assuming enough file descriptors."""
     by_memory = max(S3_CONNECTIONS_MIN, resources.memory_bytes() // MEMORY_PER_S3_CONNECTION)
     return settings.limits.s3_connections_max or min(by_memory, S3_CONNECTIONS_MAX * max(1, settings.gateway.workers))
 
 
 def choose_admin_connections(settings: Settings) -> int:
-    """Returns the node's limit, if it has the descriptors."""
+    """Returns the node's limit on admin connections, assuming enough file descriptors."""
     by_memory = max(ADMIN_CONNECTIONS_MIN, resources.memory_bytes() // MEMORY_PER_ADMIN_CONNECTION)
     return settings.limits.admin_connections_max or min(by_memory, ADMIN_CONNECTIONS_MAX)
 
 
 def choose_connections_per_address(connections: int) -> int:
-    """Leaves an eighth to other addresses. A whole crowd may sit behind one NAT."""
+    """Returns 7/8 of the connections. The limit is high because many clients may share one NAT address."""
     return ceil(connections * 7 / 8)
 
 
 def choose_transfers(settings: Settings, connections: int, *, workers: int = 0) -> int:
-    """Returns the limit of a process with so many connections. A quarter of them stays free for small requests."""
+    """Returns one process's limit on transfers. A quarter of its connections stay free for small requests."""
     processes = max(1, workers)
     memory = resources.memory_bytes() // 2 // processes
     if workers:  # a worker that outgrows its limit is replaced, which would cut its transfers

@@ -17,7 +17,7 @@ from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
 
 WRITER_FILES = 3
-"""A database, its write-ahead log and the index of that."""
+"""A database, its write-ahead log, and the log's index."""
 READER_FILES = 2
 READERS_A_GROUP = 3
 READ_GROUPS_MAX = 64
@@ -29,11 +29,11 @@ FILES_OF_PROCESS = 192
 """Event loop, threads' pipes, logs, snapshots, and channels to some hundred nodes."""
 S3_CONNECTIONS_BASE = 4_096
 CONNECTIONS_MIN = 64
-"""What all listeners together may have, however low the limit is."""
+"""The number of connections that the listeners share, however low the descriptor limit is."""
 
 
 def fd_budget(settings: Settings, limit: int) -> FdBudget:
-    """How `limit` descriptors are shared out."""
+    """Divides `limit` file descriptors between the store and the listeners."""
     bounds = settings.limits
     chosen = {"s3": choose_s3_connections(settings), "admin": choose_admin_connections(settings)}
     wanted = {
@@ -61,7 +61,7 @@ def fd_budget(settings: Settings, limit: int) -> FdBudget:
 
 
 def described(found: FdBudget) -> str:
-    """One line for people."""
+    """Formats the budget as one line."""
     return (
         f"{found.limit} file descriptors, {found.needed} needed: {found.store} for the store, connections "
         f"{found.s3} S3, {found.grpc} gRPC, {found.admin} admin{f', {found.sql} SQL' if found.sql else ''}"

@@ -1,4 +1,4 @@
-"""deploy/dwd.toml, written from the settings themselves: every key explained, its default commented out."""
+"""Generates deploy/dwd.toml from the settings, with each key's description and commented-out default."""
 
 from __future__ import annotations
 
@@ -43,27 +43,27 @@ _EXAMPLES = {
     "path": '"/srv/disk1"',
     "hook": '"/usr/local/bin/switch-dwd"',
 }
-"""Shown where there is no default, or one that differs from machine to machine."""
+"""Example values for keys whose default is missing or depends on the machine."""
 
 
 def document() -> str:
-    """The whole file."""
+    """Returns the text of the sample settings file."""
     parts = [_HEAD]
     for name, model in sections_of(Settings).items():
         header = f"[[{name}]]" if model is Device else f"[{name}]"
-        lines = [*_comment(inspect.getdoc(model) or ""), f"# {header}" if model is Device else header]
+        lines = [*_wrap_comment(inspect.getdoc(model) or ""), f"# {header}" if model is Device else header]
         for key, field in model.model_fields.items():
-            lines += ["", *_comment(_explained(field)), f"# {key} = {_shown(key, field)}"]
+            lines += ["", *_wrap_comment(_describe_field(field)), f"# {key} = {_format_default(key, field)}"]
         parts.append("\n".join(lines) + "\n")
     return "\n".join(parts)
 
 
-def _explained(field: FieldInfo) -> str:
+def _describe_field(field: FieldInfo) -> str:
     bounds = range_of(field)
     return f"{field.description or ''} {bounds[:1].upper()}{bounds[1:]}." if bounds else field.description or ""
 
 
-def _shown(key: str, field: FieldInfo) -> str:
+def _format_default(key: str, field: FieldInfo) -> str:
     if key in _EXAMPLES:
         return _EXAMPLES[key]
     if is_automatic(field):
@@ -78,6 +78,6 @@ def _shown(key: str, field: FieldInfo) -> str:
     return "[]" if value == () else str(value)
 
 
-def _comment(text: str) -> list[str]:
+def _wrap_comment(text: str) -> list[str]:
     joined = " ".join(text.split())
     return textwrap.wrap(joined, WIDTH, initial_indent="# ", subsequent_indent="# ", break_on_hyphens=False)

@@ -1,4 +1,4 @@
-"""What is wrong with the settings: collected, never thrown one by one."""
+"""Errors in the settings. They are collected and reported together."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.base.validation.fields import Refusal, refused
 
 @frozen
 class Fault:
-    """`path` is where in the TOML file ("raft.tick_ms", "device[1].path"), empty for the whole file."""
+    """One error in the settings. `path` is its key, such as "device[1].path", or empty for the whole file."""
 
     path: str
     message: str
@@ -31,7 +31,7 @@ class Fault:
 
 
 def refuse(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
-    """One error that lists all `faults` of `source`, a line each. Its fields are those of the first."""
+    """Builds one error that lists all faults, one per line. Its fields come from the first fault."""
     count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
     lines = [f"{source or 'the environment'} has {count}:", *(f"  {fault}" for fault in faults)]
     refusal = Refusal(

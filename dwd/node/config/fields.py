@@ -1,4 +1,4 @@
-"""Settings as fields that `dwctl validate` explains: what each accepts is read from its declaration."""
+"""Exposes the settings as fields that `dwctl validate` can explain and check."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class SettingField:
     accepts: tuple[tuple[str, str], ...]
 
     def check(self, text: str) -> None:
-        """`text` is a value as the environment would give it. Raises InvalidArgument."""
+        """Validates a value in the format of an environment variable. Raises InvalidArgument."""
         section, _, key = self.name.partition(".")
         fault = fault_of(section, key, text)
         if fault is not None:
@@ -27,7 +27,7 @@ class SettingField:
 
 
 def declare_settings() -> None:
-    """Make all settings known to `dwctl validate`."""
+    """Registers all settings with `dwctl validate`."""
     for section, model in sections_of(Settings).items():
         for key, field in model.model_fields.items():
             name = f"{section}.{key}"

@@ -17,14 +17,14 @@ from dwd.node.config.faults import Fault
 
 @frozen
 class FormerName:
-    """A name that was found in the file or in the environment."""
+    """A deprecated name that was found in the file or in the environment."""
 
     found: str
     now: str
     version: int
     """The active version that brought the new name."""
     doubled: bool = False
-    """The new name is there as well."""
+    """Whether the new name is also set."""
 
     @property
     def works(self) -> bool:
@@ -32,7 +32,7 @@ class FormerName:
 
     @property
     def fault(self) -> Fault:
-        """What people are told. It is only a warning while the name `works`."""
+        """The message for the operator. It is only a warning if the name `works`."""
         message = f"was renamed to {self.now} in dwd {series_at(self.version).name}"
         hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
         if self.doubled:
@@ -54,7 +54,7 @@ def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:
 
 
 def modernize_variables(env: dict[str, str], prefix: str) -> Iterator[FormerName]:
-    """Does the same for the variables that begin with `prefix`."""
+    """Renames deprecated variables that begin with `prefix` in `env`, and yields each of them."""
     for renaming in OFFLINE.renamings:
         for pair in renaming.names:
             former, now = (prefix + name.replace(".", "_").upper() for name in pair)

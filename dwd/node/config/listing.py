@@ -1,4 +1,4 @@
-"""The settings a daemon works with, as rows that people read: `dwctl config show`."""
+"""Lists a daemon's effective settings for `dwctl config show`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HIDDEN = "(set, not shown)"
 
 @frozen
 class SettingRow:
-    """`value` as a settings file says it; of a secret only whether there is one."""
+    """One setting with its value as text. For a secret, `value` only shows whether it is set."""
 
     section: str
     key: str
@@ -33,36 +33,36 @@ def listing(settings: Settings) -> tuple[SettingRow, ...]:
     """Lists every key, in the order of the settings file."""
     workers = suitable_workers()
     has_processes = settings.gateway.workers == workers and suits_device_processes(len(settings.devices))
-    chosen = {("gateway", "workers"): _text(workers), ("blocks", "device_processes"): _text(has_processes)}
-    chosen["gateway", "worker_bytes_max"] = _text(choose_worker_bytes(settings))
-    rows = (row for name in sections_of(Settings) for row in _section(name, getattr(settings, name)))
+    chosen = {("gateway", "workers"): _format(workers), ("blocks", "device_processes"): _format(has_processes)}
+    chosen["gateway", "worker_bytes_max"] = _format(choose_worker_bytes(settings))
+    rows = (row for name in sections_of(Settings) for row in _list_section(name, getattr(settings, name)))
     return tuple(
         replace(row, is_default=row.value == chosen[row.section, row.key]) if (row.section, row.key) in chosen else row
         for row in rows
     )
 
 
-def _section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterator[SettingRow]:
+def _list_section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterator[SettingRow]:
     if isinstance(value, tuple):
-        for index, one in enumerate(value):
-            yield from _rows(name, f"{name}[{index}]", one)
+        for index, entry in enumerate(value):
+            yield from _list_keys(name, f"{name}[{index}]", entry)
     else:
-        yield from _rows(name, name, value)
+        yield from _list_keys(name, name, value)
 
 
-def _rows(name: str, shown_as: str, section: BaseModel) -> Iterator[SettingRow]:
+def _list_keys(name: str, shown_as: str, section: BaseModel) -> Iterator[SettingRow]:
     for key, field in type(section).model_fields.items():
         value = getattr(section, key)
         hidden = is_secret((name, key)) and bool(value)
         is_default = not field.is_required() and value == field.get_default(call_default_factory=True)
-        yield SettingRow(section=shown_as, key=key, value=HIDDEN if hidden else _text(value), is_default=is_default)
+        yield SettingRow(section=shown_as, key=key, value=HIDDEN if hidden else _format(value), is_default=is_default)
 
 
-def _text(value: Any) -> str:
+def _format(value: Any) -> str:
     if value is None:
         return ""
     if isinstance(value, Enum):
         value = value.value
     if isinstance(value, tuple | list):
-        return json.dumps([_text(one) for one in value])
+        return json.dumps([_format(item) for item in value])
     return json.dumps(value) if isinstance(value, bool | int | float) else str(value)

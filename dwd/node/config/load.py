@@ -1,4 +1,4 @@
-"""Reading the settings: file, then environment, then every fault of both in one error.
+"""Loads the settings from the file and then the environment, and reports all their errors together.
 
 `DWD_<SECTION>_<KEY>` overrides a key: DWD_RAFT_TICK_MS=50. Devices are a list and come from the file only.
 Unknown keys and variables are faults that name the nearest valid one: a misspelt setting must not be ignored.
@@ -30,10 +30,10 @@ from dwd.runtime.resources import suits_device_processes
 
 ENV_PREFIX = "DWD_"
 ENV_CONFIG = "DWD_CONFIG"
-"""Names the file itself; not a setting."""
+"""The variable that gives the path of the settings file. It is not a setting."""
 FILE_BYTES_MAX = 1 << 20
 _ECHO_CHARS_MAX = 80
-_OF_SUPERVISOR = {"node": ("name", "data_dir", "identity_dir"), "listen": ("grpc",), "telemetry": ("log_format",)}
+_SUPERVISOR_KEYS = {"node": ("name", "data_dir", "identity_dir"), "listen": ("grpc",), "telemetry": ("log_format",)}
 
 Place = tuple[str | int, ...]
 Tree = dict[str, Any]
@@ -42,7 +42,7 @@ _key_fault = partial(Fault, rule="key", allowed="the sections and keys that `dwd
 
 
 def load(path: Path | None, env: Mapping[str, str]) -> Settings:
-    """The settings of `path` (none: defaults) and `env`.
+    """Loads the settings from `path`, or the defaults if it is None, and applies the overrides in `env`.
 
     Raises InvalidArgument with all faults in its message, NotFound or StorageFailed for the file itself.
     """
@@ -58,14 +58,14 @@ def load_with_former_names(path: Path | None, env: Mapping[str, str]) -> tuple[S
 
 
 def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName], list[Fault]]:
-    """Returns the faults instead of raising them. The settings are of no use where there is one."""
+    """Loads the settings, and returns the faults instead of raising. Do not use the settings if there are any."""
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
     former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
-    faults += [one.fault for one in former if not one.works]
+    faults += [name.fault for name in former if not name.works]
     origins: dict[str, str] = {}
     faults += _override(tree, variables, origins)
-    faults += _unknown(tree, Settings, ())
+    faults += _drop_unknown(tree, Settings, ())
     _choose_processes(tree)
     settings, refused = _validate(tree, origins)
     faults += refused
@@ -89,7 +89,7 @@ def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
     _override(whole, env, origins)
     tree = {
         section: {key: whole[section][key] for key in keys if key in whole[section]}
-        for section, keys in _OF_SUPERVISOR.items()
+        for section, keys in _SUPERVISOR_KEYS.items()
         if isinstance(whole.get(section), dict)
     }
     settings, refused = _validate(tree, origins)
@@ -99,7 +99,7 @@ def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
 
 
 def fault_of(section: str, key: str, text: str) -> Fault | None:
-    """What is wrong with `text` as the value of one setting, by itself."""
+    """Validates `text` as the value of one setting in isolation, and returns the fault, if any."""
     row: Tree = {key: text}
     if section == "device":
         row = {"path": "/", **row}
@@ -125,7 +125,7 @@ def _parse(path: Path) -> tuple[Tree, list[Fault]]:
 
 
 def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> list[Fault]:
-    """Put the environment's values into `tree`; `origins` gets the variable behind each path."""
+    """Applies the environment's values to `tree`, and records in `origins` which variable set each path."""
     known = {
         f"{ENV_PREFIX}{section}_{key}".upper(): (section, key)
         for section, model in sections_of(Settings).items()
@@ -137,7 +137,7 @@ def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> li
         if not variable.startswith(ENV_PREFIX) or variable in {ENV_CONFIG, *QUICKSTART_VARIABLES}:
             continue
         if variable not in known:
-            hint = _nearest(variable, [*known, *QUICKSTART_VARIABLES])
+            hint = _suggest_nearest(variable, [*known, *QUICKSTART_VARIABLES])
             faults.append(_key_fault(path=variable, message="unknown setting in the environment", hint=hint))
             continue
         section, key = known[variable]
@@ -149,7 +149,7 @@ def _override(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> li
 
 
 def _choose_processes(tree: Tree) -> None:
-    """Only a daemon uses the machine's cores by default. `Settings()` is the same on every machine."""
+    """Defaults the process counts to "auto". That is done here so that `Settings()` is machine-independent."""
     gateway, blocks = tree.setdefault("gateway", {}), tree.setdefault("blocks", {})
     if not isinstance(gateway, dict) or not isinstance(blocks, dict):
         return
@@ -159,8 +159,8 @@ def _choose_processes(tree: Tree) -> None:
         blocks["device_processes"] = suits_device_processes(len(devices))
 
 
-def _unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
-    """Faults for the keys `model` does not have; they are taken out of `tree`."""
+def _drop_unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
+    """Removes the keys that `model` does not have from `tree`, and returns a fault for each."""
     faults = []
     sections = sections_of(model)
     for key in list(tree):
@@ -174,19 +174,19 @@ def _unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
             rows = nested if isinstance(nested, list) else [nested]
             for index, row in enumerate(rows):
                 if isinstance(row, dict):
-                    faults += _unknown(row, sections[key], (*here, index) if isinstance(nested, list) else here)
+                    faults += _drop_unknown(row, sections[key], (*here, index) if isinstance(nested, list) else here)
     return faults
 
 
 def _validate(tree: Tree, origins: Mapping[str, str]) -> tuple[Settings, list[Fault]]:
-    """The settings, with the default in place of every faulty value, so that relations can be judged as well."""
+    """Validates `tree`. Invalid values revert to their defaults, so that cross-setting checks can still run."""
     faults = []
     try:
         return Settings.model_validate(tree), []
     except ValidationError as error:
         for detail in error.errors(include_url=False, include_context=False):
             place = detail["loc"]
-            faults.append(_from(_value_fault(place, detail), origins))
+            faults.append(_from(_build_value_fault(place, detail), origins))
             _take_out(tree, place)
     try:
         return Settings.model_validate(tree), faults
@@ -194,8 +194,8 @@ def _validate(tree: Tree, origins: Mapping[str, str]) -> tuple[Settings, list[Fa
         return Settings(), faults
 
 
-def _value_fault(place: Place, detail: Mapping[str, Any]) -> Fault:
-    path, message = _path(place), _message(place, detail)
+def _build_value_fault(place: Place, detail: Mapping[str, Any]) -> Fault:
+    path, message = _path(place), _format_message(place, detail)
     section, *keys = (part for part in place if isinstance(part, str))
     field = sections_of(Settings)[section].model_fields.get(keys[0]) if keys else None
     if field is None:
@@ -205,7 +205,7 @@ def _value_fault(place: Place, detail: Mapping[str, Any]) -> Fault:
     return Fault(path=path, message=message, hint=hint, rule=rule, allowed=allowed)
 
 
-def _message(place: Place, detail: Mapping[str, Any]) -> str:
+def _format_message(place: Place, detail: Mapping[str, Any]) -> str:
     match detail["type"]:
         case "model_type":
             return f"must be a section, [{place[0]}]"
@@ -225,7 +225,7 @@ def _message(place: Place, detail: Mapping[str, Any]) -> str:
 
 
 def is_secret(place: Place) -> bool:
-    """Whether what stands there must not be echoed."""
+    """Returns whether the setting at `place` is a secret, which must not be echoed."""
     model: type[BaseModel] = Settings
     for part in place:
         field = model.model_fields.get(str(part))
@@ -238,7 +238,7 @@ def is_secret(place: Place) -> bool:
 
 
 def _take_out(tree: Tree, place: Place) -> None:
-    """Remove what is at `place`; of a list, the whole list, whose rows would otherwise be renumbered."""
+    """Removes the value at `place`. If it is in a list, removes the whole list, to avoid renumbering its rows."""
     holder = tree
     for depth, part in enumerate(place):
         nested = holder.get(str(part))
@@ -249,23 +249,23 @@ def _take_out(tree: Tree, place: Place) -> None:
 
 
 def sections_of(model: type[BaseModel]) -> dict[str, type[BaseModel]]:
-    found = {}
+    sections = {}
     for name, field in model.model_fields.items():
         for kind in (field.annotation, *get_args(field.annotation)):
             if isinstance(kind, type) and issubclass(kind, BaseModel):
-                found[name] = kind
-    return found
+                sections[name] = kind
+    return sections
 
 
 def _suggest(key: str, model: type[BaseModel], place: Place) -> str:
-    """The section that has a key of just this name; else the nearest key here."""
+    """Suggests the section that has this exact key, or else the most similar key in this section."""
     homes = [
         name for name, section in sections_of(Settings).items() if key in section.model_fields and place[:1] != (name,)
     ]
-    return f"{key} belongs in [{homes[0]}]" if homes else _nearest(key, model.model_fields)
+    return f"{key} belongs in [{homes[0]}]" if homes else _suggest_nearest(key, model.model_fields)
 
 
-def _nearest(word: str, known: Iterable[str]) -> str:
+def _suggest_nearest(word: str, known: Iterable[str]) -> str:
     close = difflib.get_close_matches(word, list(known), n=1, cutoff=0.6)
     return f"did you mean {close[0]}?" if close else ""
 

@@ -1,4 +1,4 @@
-"""All settings of one daemon, and what must hold between them."""
+"""Defines all settings of a daemon, and the constraints between them."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ class Settings(Section):
 
     @property
     def advertise(self) -> Address:
-        """What other nodes are told to call (its port is 0 where the listener's is: then the bound one counts)."""
+        """The address at which other nodes reach this one. Port 0 stands for the port that was actually bound."""
         return self.listen.advertise or self.listen.grpc
 
     @property
@@ -132,13 +132,13 @@ class Settings(Section):
 
 
 def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
-    """What does not fit together, each with the paths of all settings it is about."""
-    yield from _addresses(settings)
-    yield from _directories(settings)
-    yield from _certificates(settings)
-    yield from _sizes(settings)
-    yield from _advisories(settings.advisories)
-    yield from _s3(settings)
+    """Yields each conflict between settings, with the paths of all settings involved."""
+    yield from _check_addresses(settings)
+    yield from _check_directories(settings)
+    yield from _check_certificates(settings)
+    yield from _check_sizes(settings)
+    yield from _check_advisories(settings.advisories)
+    yield from _check_s3(settings)
 
 
 def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
@@ -154,23 +154,23 @@ def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
             )
 
 
-def _s3(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
-    told = settings.s3
+def _check_s3(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+    s3 = settings.s3
     for section in ("s3", "rest", "postgres"):
-        if getattr(settings, section).proxy_protocol and not told.trusted_proxies:
+        if getattr(settings, section).proxy_protocol and not s3.trusted_proxies:
             yield _fault((f"{section}.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
-    if told.website_domain and f".{told.domain}".endswith(f".{told.website_domain}"):
+    if s3.website_domain and f".{s3.domain}".endswith(f".{s3.website_domain}"):
         yield _fault(("s3.website_domain", "s3.domain"), "must not be the S3 domain, or a parent of it")
 
 
-def _advisories(told: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:
-    if told.database and told.pip_audit:
+def _check_advisories(advisories: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+    if advisories.database and advisories.pip_audit:
         yield _fault(("advisories.pip_audit", "advisories.database"), "cannot be set together with database")
-    if told.database and not told.public_key:
+    if advisories.database and not advisories.public_key:
         yield _fault(("advisories.public_key", "advisories.database"), "is required to verify the database")
 
 
-def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+def _check_addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     listen = settings.listen
     if listen.grpc.is_wildcard and listen.advertise is None:
         yield _fault(
@@ -195,13 +195,13 @@ def _addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         taken.setdefault(address.port, []).append((name, address))
 
 
-def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+def _check_directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     node = settings.node
     for name in ("data_dir", "identity_dir"):
         path: Path = getattr(node, name)
         if not path.is_absolute():
             yield _fault((f"node.{name}",), f"{path} must be an absolute path")
-    if _inside(node.identity_dir, node.data_dir):
+    if _is_inside(node.identity_dir, node.data_dir):
         yield _fault(
             ("node.identity_dir", "node.data_dir"),
             f"{node.identity_dir} is inside data_dir, so wiping the data would delete the node's identity",
@@ -211,10 +211,10 @@ def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         place = f"device[{index}].path"
         if not device.path.is_absolute():
             yield _fault((place,), f"{device.path} must be an absolute path")
-        if _inside(device.path, node.identity_dir) or device.path == node.data_dir:
+        if _is_inside(device.path, node.identity_dir) or device.path == node.data_dir:
             yield _fault((place, "node.data_dir"), f"{device.path} must be a dedicated directory")
         for other, number in seen.items():
-            if _inside(device.path, other) or _inside(other, device.path):
+            if _is_inside(device.path, other) or _is_inside(other, device.path):
                 yield _fault(
                     (place, f"device[{number}].path"),
                     f"{device.path} overlaps with device[{number}] at {other}",
@@ -225,7 +225,7 @@ def _directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         yield _fault(("device[0].weight",), "at least one device must have a weight above 0")
 
 
-def _certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+def _check_certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     postgres = settings.postgres
     if postgres.enabled and not (
         postgres.listen.is_loopback or postgres.tls_proxy or settings.tls.postgres_certificate
@@ -243,7 +243,7 @@ def _certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]
             yield _fault((f"tls.{missing}", f"tls.{present}"), f"is required when {present} is set")
 
 
-def _sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+def _check_sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     raft, limits = settings.raft, settings.limits
     if raft.election_ticks < 3 * raft.heartbeat_ticks:
         yield _fault(
@@ -272,7 +272,7 @@ def _sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
         )
 
 
-def _inside(path: Path, other: Path) -> bool:
+def _is_inside(path: Path, other: Path) -> bool:
     return path == other or other in path.parents
 
 

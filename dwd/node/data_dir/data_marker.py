@@ -30,25 +30,25 @@ class DataMarker:
 
 
 def read_marker(files: Files, path: Path) -> DataMarker:
-    """Raises Corrupt, VersionRefused (a later format), StorageFailed."""
+    """Reads node.json. Raises Corrupt, StorageFailed, or VersionRefused for a newer format."""
     try:
-        found = json.loads(files.read(path))
-        form = int(str(found["format"]).partition(" ")[0])
+        document = json.loads(files.read(path))
+        form = int(str(document["format"]).partition(" ")[0])
         if form > FORMAT:
-            message = f"{path.parent} has format {found['format']}, but this dwd supports formats up to {FORMAT}"
+            message = f"{path.parent} has format {document['format']}, but this dwd supports formats up to {FORMAT}"
             raise VersionRefused("node.data_format", message, hint="run the newer dwd that wrote it")
         return DataMarker(
-            cluster=found["cluster_id"],
-            node=found["node_id"],
-            version=int(found.get("version", _FIRST.version)),
-            series=str(found.get("series", _FIRST.name)),
+            cluster=document["cluster_id"],
+            node=document["node_id"],
+            version=int(document.get("version", _FIRST.version)),
+            series=str(document.get("series", _FIRST.name)),
         )
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("node.data_marker", f"cannot read {path}") from error
 
 
 def write_marker(files: Files, path: Path, *, cluster: str, node: str, version: int) -> None:
-    """It is durable when this returns. Raises StorageFailed."""
+    """Writes node.json durably. Raises StorageFailed."""
     series = series_at(version).name
     form = f"{FORMAT} (finalised at dwd {series})" if version > _FIRST.version else 1  # stored text
     content = {"format": form, "cluster_id": cluster, "node_id": node, "version": version, "series": series}

@@ -70,4 +70,4 @@ FORMATS = (
     Format("evidence package", _OUTSIDE, evidence_packages.FORMAT),
 )
 MIGRATIONS = (*(one.description for one in catalogue.MIGRATIONS), *OFFLINE.descriptions)
-"""Those of groups, and then those of nodes."""
+"""All migrations: first those of Raft groups, then those of nodes."""
