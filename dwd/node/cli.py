@@ -136,7 +136,7 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         "access_key": created.access_key.id,
         "key_file": str(key_file),
     }
-    config_flag = f" --config {shell_word(config)}" if config else ""
+    option = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
@@ -145,7 +145,7 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {created.access_key.id}  (secret in {folder / 's3.json'})\n"
         f"  key file        {key_file}  (keep a copy away from this machine, for dwd restore-metadata)\n"
-        f"next: dwd run{config_flag} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
+        f"next: dwd run{option} (or start the service); dwctl context use {shell_word(folder)}; dwctl node join-token"
     )
 
 
@@ -172,12 +172,12 @@ def join(
         raise InvalidArgument("token.malformed", message, hint="create one with `dwctl node join-token`") from None
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
-    config_flag = f" --config {shell_word(config)}" if config else ""
+    option = f" --config {shell_word(config)}" if config else ""
     say(
         json.dumps(facts)
         if as_json
         else f"this is now node {facts['node_id']} ({identity.node_name}) of cluster {identity.cluster_id}\n"
-        f"next: dwd run{config_flag} (or start the dwd service)"
+        f"next: dwd run{option} (or start the dwd service)"
     )
 
 
@@ -236,13 +236,13 @@ def recover(
         "authority": result.recovery.authority,
         "checked": list(result.checked),
     }
-    config_flag = f" --config {shell_word(config)}" if config else ""
+    option = f" --config {shell_word(config)}" if config else ""
     lines = [f"node {facts['node_id']} has a certificate valid until {until:%Y-%m-%d %H:%M} UTC", *result.checked]
     say(
         json.dumps(facts)
         if as_json
         else "\n  ".join(lines)
-        + f"\nnext: repeat this on enough nodes for a quorum, then dwd run{config_flag} on each; they renew automatically"
+        + f"\nnext: repeat this on enough nodes for a quorum, then dwd run{option} on each; they renew automatically"
     )
 
 

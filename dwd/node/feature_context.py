@@ -61,7 +61,7 @@ def feature_context(
         settings=lambda: listing(node_context.settings),
         recovery=metadata.recovery,
         certificate=network.certificate.standing,
-        role_of=partial(_role_of, network, metadata),
+        role_of=partial(_resolve_role, network, metadata),
         operator_life=timedelta(minutes=node_context.settings.identity.operator_certificate_minutes),
         finder=background.finder,
         known_nodes=lambda: (node_context.identity.node_id, *network.membership.addresses()),
@@ -77,11 +77,11 @@ def feature_context(
         tasks=background.tasks,
         stack=stack,
         drain_seconds=shutdown.seconds_left,
-        components={type(part): part for part in _components(background)},
+        components={type(part): part for part in _list_components(background)},
     )
 
 
-def _components(background: Background) -> Iterator[object]:
+def _list_components(background: Background) -> Iterator[object]:
     """Yields what `FeatureContext.get` finds. `listeners` adds the S3 server, its credentials, and the addresses."""
     node, metadata = background.node_context, background.metadata
     yield from (section for _, section in node.settings if isinstance(section, Section))
@@ -92,8 +92,8 @@ def _components(background: Background) -> Iterator[object]:
     yield background.copy.status if background.copy else CopyStatus(node.clock)
 
 
-def _role_of(network: Network, metadata: Metadata, peer: Peer) -> Role:
-    """Return what an operator may do, who shows a certificate or a token. Raises PermissionDenied."""
+def _resolve_role(network: Network, metadata: Metadata, peer: Peer) -> Role:
+    """Returns the role of an operator with a certificate or a token. Raises PermissionDenied."""
     if peer.kind is PeerKind.BEARER:
         return role_of_bearer(metadata.client.view, peer)
     return network.membership.role_of(peer)

@@ -31,7 +31,7 @@ def import_starts(features: Iterable[Feature]) -> None:
 
 
 async def start_features(context: FeatureContext, features: Iterable[Feature]) -> None:
-    """Call it before the node listens. The features stop when `context.stack` unwinds."""
+    """Starts the features, which stop when `context.stack` unwinds. Call this before the node listens."""
     for feature in features:
         for spec in feature.jobs:
             kind = LazyJobKind(spec, context)
@@ -46,12 +46,12 @@ async def start_workers(
 ) -> None:
     """Runs the declared workers. The stacks unwind before and after the listeners drain, and stop them."""
     specs = [spec for feature in features for spec in feature.workers if spec.exists(context)]
-    await after_drain.enter_async_context(_running(context, (one for one in specs if not one.calls_listeners)))
-    await before_drain.enter_async_context(_running(context, (one for one in specs if one.calls_listeners)))
+    await after_drain.enter_async_context(_run_workers(context, (item for item in specs if not item.calls_listeners)))
+    await before_drain.enter_async_context(_run_workers(context, (item for item in specs if item.calls_listeners)))
 
 
 @asynccontextmanager
-async def _running(context: FeatureContext, specs: Iterable[WorkerSpec]) -> AsyncIterator[None]:
+async def _run_workers(context: FeatureContext, specs: Iterable[WorkerSpec]) -> AsyncIterator[None]:
     runner, view = context.workers, context.meta.view
     workers = [LazyWorker(spec, context) for spec in specs]
 
@@ -90,7 +90,7 @@ class LazyWorker:
 
     async def load(self) -> None:
         if self.is_due():
-            self._worker = await _built(self.spec, self._context)
+            self._worker = await _build_from_spec(self.spec, self._context)
 
     @property
     def quiet_seconds(self) -> float:
@@ -106,7 +106,7 @@ class LazyJobKind:
 
     def __init__(self, spec: JobSpec, context: FeatureContext) -> None:
         self.name = spec.name
-        self._kind: Callable[[], Awaitable[JobKind]] = partial(_built, spec, context)
+        self._kind: Callable[[], Awaitable[JobKind]] = partial(_build_from_spec, spec, context)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         return await (await self._kind()).plan(arguments, force=force)
@@ -125,8 +125,8 @@ class LazyJobKind:
         await (await self._kind()).cancelled(job)
 
 
-async def _built(spec: JobSpec | WorkerSpec, context: FeatureContext) -> Any:
-    for one in await context.build(spec.build):
-        if one.name == spec.name:
-            return one
+async def _build_from_spec(spec: JobSpec | WorkerSpec, context: FeatureContext) -> Any:
+    for component in await context.build(spec.build):
+        if component.name == spec.name:
+            return component
     raise InvariantViolation(f"{spec.build} does not build {spec.name}")

@@ -1,4 +1,4 @@
-"""Who runs a command on a node's files, and as whom it has to write them."""
+"""Finds who runs a command, and switches to the user who owns the node's files."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ def caller(env: Mapping[str, str]) -> str:
 
 
 def become_owner(directory: Path, *, code: str = "node.not_owner") -> None:
-    """Goes on as the user whom the identity belongs to, when started as root. The daemon must be able to read what is
-    written, and root must not follow the links that the daemon's user may have laid.
+    """Switches from root to the user who owns the directory.
 
-    Raises PermissionDenied with `code` for anybody else, and also where a link would let one user choose to be another.
+    The daemon must be able to read what is written, and root must not follow that user's symbolic links. Raises
+    PermissionDenied with `code` for any other user. Also raises it if a link would let one user impersonate another.
     """
     try:
-        owner, linked = _reached(directory)
-        others = set(_owners_on_the_way(directory.absolute())) - {0, owner.st_uid} if linked else set()
+        owner, linked = _stat_target(directory)
+        others = set(_list_path_owners(directory.absolute())) - {0, owner.st_uid} if linked else set()
     except OSError as error:
         raise NotFound("identity.missing", f"cannot use {directory}: {error.strerror}") from error
     if os.geteuid() == 0 and others:
@@ -53,8 +53,8 @@ def become_owner(directory: Path, *, code: str = "node.not_owner") -> None:
     os.setuid(owner.st_uid)
 
 
-def _reached(directory: Path) -> tuple[os.stat_result, bool]:
-    """Returns what the path leads to, and whether by a link. One descriptor tells both, so no swap comes between."""
+def _stat_target(directory: Path) -> tuple[os.stat_result, bool]:
+    """Returns the target's status, and whether a symlink led to it. One descriptor gives both, to avoid a race."""
     descriptor = os.open(directory, os.O_PATH | os.O_CLOEXEC)
     try:
         return os.fstat(descriptor), Path(f"/proc/self/fd/{descriptor}").readlink() != directory.absolute()
@@ -62,8 +62,8 @@ def _reached(directory: Path) -> tuple[os.stat_result, bool]:
         os.close(descriptor)
 
 
-def _owners_on_the_way(path: Path) -> Iterator[int]:
+def _list_path_owners(path: Path) -> Iterator[int]:
     for part in (path, *path.parents):
         yield part.lstat().st_uid
         if part.is_symlink():
-            yield from _owners_on_the_way(part.parent / part.readlink())
+            yield from _list_path_owners(part.parent / part.readlink())

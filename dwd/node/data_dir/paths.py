@@ -21,7 +21,7 @@ def paths_of(settings: Settings) -> Paths:
 
 
 class DataClaim:
-    """Holds the data directory for one daemon until `release`. `fresh`: it was empty and is now marked this node's."""
+    """The lock on the data directory. `fresh` means that the directory was empty, and has just been claimed."""
 
     def __init__(self, descriptor: int, *, fresh: bool) -> None:
         self._descriptor = descriptor
@@ -32,7 +32,7 @@ class DataClaim:
 
 
 def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
-    """Lock the data directory and check whose it is, marking an empty one as this node's.
+    """Locks the data directory and checks its owner. Marks an empty one as this node's.
 
     Raises Conflict (a second daemon), VersionRefused (another's data, or data of a later series),
     StorageFailed (not there, not writable, or not empty and not ours).
@@ -63,35 +63,35 @@ def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) 
 
 
 def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> bool:
-    """Whether the data directory is marked as this node's; False when nobody's data are there. Changes nothing.
+    """Returns True if the data directory is marked as this node's, and False if it is unused. Changes nothing.
 
-    Raises VersionRefused (another's data, or that of a later series), StorageFailed (strange files), Corrupt.
+    Raises VersionRefused for data of another node or a later series, StorageFailed for unknown files, and Corrupt.
     """
     if not files.exists(paths.owner):
-        strangers = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"})
-        if strangers:
+        unknown = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"})
+        if unknown:
             raise StorageFailed(
                 "node.data_unknown",
-                f"{paths.data} contains {', '.join(strangers[:5])} but no {paths.owner.name}",
+                f"{paths.data} contains {', '.join(unknown[:5])} but no {paths.owner.name}",
                 hint="point node.data_dir at an empty directory, or at this node's data",
             )
         return False
-    found = read_marker(files, paths.owner)
-    if found.cluster != cluster or found.node != hex_id(node):
+    marker = read_marker(files, paths.owner)
+    if marker.cluster != cluster or marker.node != hex_id(node):
         raise VersionRefused(
             "node.wrong_data",
             (
-                f"{paths.data} belongs to node {found.node} of cluster {found.cluster}, but the identity is node "
+                f"{paths.data} belongs to node {marker.node} of cluster {marker.cluster}, but the identity is node "
                 f"{hex_id(node)} of cluster {cluster}"
             ),
             hint="point node.data_dir and node.identity_dir at the same node",
         )
-    require_not_later(found.version, f"the data in {paths.data}", series=found.series)
+    require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
     return True
 
 
 def load_peers(files: Files, paths: Paths) -> dict[NodeId, str]:
-    """Read what peers.json says; nothing when there is none. It is a cache: a damaged one is as good as none."""
+    """Reads the cached peer addresses from peers.json. A missing or damaged file counts as empty."""
     if not files.exists(paths.peers):
         return {}
     try:

@@ -40,11 +40,12 @@ class StartTokens:
         self._writing = threading.Lock()  # devices open side by side, each on its own thread
 
     def is_old(self, directory: Path) -> bool:
-        """Whether the directory is older than one that was used here since. Ask before anything in it is used; one that
-        was never seen here is believed.
+        """Returns whether the directory is older than the one last used at this path. A new path is trusted.
+
+        Call this before using anything in the directory.
         """
         known = self._current.get(str(directory))
-        old = known is not None and self._present(directory) not in known
+        old = known is not None and self._read_token(directory) not in known
         if old:
             _log.warning("directory is older than the one this node last used, or has moved here", path=str(directory))
         return old
@@ -54,25 +55,26 @@ class StartTokens:
 
     def has_current_token(self, directory: Path) -> bool:
         """Returns whether the directory is what this node last used, under this path or another."""
-        token = self._present(directory)
+        token = self._read_token(directory)
         return any(token in tokens for tokens in list(self._current.values()))
 
     def renew(self, directory: Path) -> None:
-        """Make the directory this node's newest: call it once whatever follows from `is_old` is durable. Raises
-        StorageFailed.
+        """Writes a new token, which marks the directory as current. Raises StorageFailed.
+
+        Call this only after the response to `is_old` is durable.
         """
-        present, new = self._present(directory), self._rng.token_bytes(TOKEN_BYTES).hex()
+        present, new = self._read_token(directory), self._rng.token_bytes(TOKEN_BYTES).hex()
         self._save(directory, [present, new])
         self._files.write_durably(directory / MARK, new.encode() + b"\n")
         self._save(directory, [new])
 
     def forget(self, directory: Path) -> None:
-        """Give up what was there: what is there now is new."""
+        """Drops the directory's tokens, so that its content counts as new."""
         with self._writing:
             if self._current.pop(str(directory), None) is not None:
                 self._write()
 
-    def _present(self, directory: Path) -> str:
+    def _read_token(self, directory: Path) -> str:
         try:
             return self._files.read(directory / MARK).decode(errors="replace").strip()
         except DwError:
@@ -88,7 +90,7 @@ class StartTokens:
 
 
 def _load(path: Path) -> dict[str, list[str]]:
-    """Read what is recorded. Nothing when it cannot be read: then every directory is believed."""
+    """Reads the recorded tokens. If the file is unreadable there are none, so every directory is trusted."""
     try:
         document = json.loads(path.read_text())
         return {str(directory): [str(token) for token in tokens] for directory, tokens in document.items()}

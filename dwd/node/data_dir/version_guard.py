@@ -22,12 +22,12 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
-_OUTRUN = "meta.version_newer"
+_VERSION_NEWER = "meta.version_newer"
 _log = structlog.get_logger("dwd.node")
 
 
 class VersionGuard:
-    """Reads only memory until a version changes. `on_outside` stops the node."""
+    """The worker that tracks the active version, with no I/O until it changes. `on_outside` stops the node."""
 
     name = "node.window"
     idle_seconds = 5.0
@@ -53,7 +53,7 @@ class VersionGuard:
 
     async def work(self) -> Progress:
         try:
-            self._require_inside()
+            self._require_supported()
         except VersionRefused as refusal:
             self._on_outside(refusal)
         else:
@@ -69,18 +69,18 @@ class VersionGuard:
 
     def _write(self, version: int) -> None:
         with self._writing:
-            if (found := read_marker(self._files, self._path)).version != version:
-                write_marker(self._files, self._path, cluster=found.cluster, node=found.node, version=version)
+            if (marker := read_marker(self._files, self._path)).version != version:
+                write_marker(self._files, self._path, cluster=marker.cluster, node=marker.node, version=version)
             # The identity outlives a data directory that was emptied.
             mark_finalized(self._identity, series_at(version).name if version > SERIES[0].version else "")
             self._marked = version
 
-    def _require_inside(self) -> None:
+    def _require_supported(self) -> None:
         """Detects a version that the marker does not show, because this node was down or its data is new."""
         if not self._host.serves(CONTROL_GROUP):
             with suppress(NotFound):
                 failed = self._host.status(CONTROL_GROUP).failed
-                if isinstance(failed, VersionRefused) and failed.code == _OUTRUN:
+                if isinstance(failed, VersionRefused) and failed.code == _VERSION_NEWER:
                     raise failed
 
 

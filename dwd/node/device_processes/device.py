@@ -1,4 +1,4 @@
-"""Stands in the daemon for a device that runs in a process of its own, across the restarts of that process.
+"""The daemon's proxy for a device that runs in its own process. It outlasts restarts of that process.
 
 Invariants: while no process answers for it, the device is FAILED; a device whose write or sync has failed is not
 opened by another process, until the daemon restarts.
@@ -96,7 +96,7 @@ class DeviceProcess:
 
     @property
     def status(self) -> Status:
-        """Is at most a heartbeat old."""
+        """The device's status, at most one heartbeat old."""
         child, supervisor = self._child, self._supervisor
         if child is not None and child.status.state is not DeviceState.CLOSED and self._responds:
             return child.status
@@ -138,12 +138,12 @@ class DeviceProcess:
         return False
 
     async def stats(self, *, recount: bool) -> DeviceStats | None:
-        """Never raises. Without an answer it returns the last figures, if there are any."""
+        """Returns the device's statistics, or the last known ones if the process does not respond. Never raises."""
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(2 * STATS_SECONDS):
-                for found in await self.call(DeviceServer.stats, recount):
-                    self._stats = found
-                    return found
+                for stats in await self.call(DeviceServer.stats, recount):
+                    self._stats = stats
+                    return stats
         return self._stats and replace(self._stats, state=self.state, reason=self.reason, hung=self.serves)
 
     async def close(self) -> None:
@@ -152,11 +152,11 @@ class DeviceProcess:
 
     async def call(self, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
         """Invokes a method of `DeviceServer`. Raises what that raises, and Unavailable."""
-        return await invoke(self._responding().line, method, *arguments)
+        return await invoke(self._require_child().line, method, *arguments)
 
     async def update(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:
-        """Does the same for a method that returns the new status."""
-        child = self._responding()
+        """Invokes a method of `DeviceServer` that returns the new status, and records that status."""
+        child = self._require_child()
         self.note(child, await invoke(child.line, method, *arguments))
 
     def note(self, child: _Child, status: Status) -> None:
@@ -166,11 +166,11 @@ class DeviceProcess:
 
     def require_response(self) -> None:
         """Raises Unavailable while no process responds."""
-        _ = self._responding()
+        _ = self._require_child()
 
     def pass_on(self, connection: socket.socket, stream: NewStream) -> asyncio.Future[None]:
-        """Gives the process a copy of the socket. Returns what ends with that process. Raises Unavailable."""
-        child = self._responding()
+        """Sends the socket to the process. Returns a future that completes when it exits. Raises Unavailable."""
+        child = self._require_child()
         try:
             _ = socket.send_fds(child.streams, [to_json(stream)], [connection.fileno()])
         except OSError as error:
@@ -182,7 +182,7 @@ class DeviceProcess:
         is_there = self._child is not None and not self._child.gone.done()
         return is_there and self._supervisor.state is GatewayWorkerState.SERVING
 
-    def _responding(self) -> _Child:
+    def _require_child(self) -> _Child:
         if self._child is None or not self._responds:
             raise self._unavailable(self._supervisor.last_end or "does not respond")
         return self._child

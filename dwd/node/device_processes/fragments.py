@@ -62,7 +62,7 @@ class ProcessFragments:
         return self._client.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
 
     def cached(self, *_: object) -> None:
-        """Only the process can tell."""
+        """Always returns None, since only the device's process knows what is cached."""
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         await self._client.delete(self._node, device, keys, deadline=deadline)
@@ -85,7 +85,7 @@ class ProcessFragments:
         self.processes.pop(device, None)
 
     def writable(self) -> list[DeviceId]:
-        return [one.id for one in self.processes.values() if one.state is DeviceState.OPEN]
+        return [process.id for process in self.processes.values() if process.state is DeviceState.OPEN]
 
     async def aged(
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
@@ -96,12 +96,12 @@ class ProcessFragments:
         await process_of(self.processes, device).call(DeviceServer.raise_fence, epoch)
 
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
-        found = await asyncio.gather(*(one.stats(recount=recount) for one in self.processes.values()))
-        return tuple(filter(None, found))
+        results = await asyncio.gather(*(process.stats(recount=recount) for process in self.processes.values()))
+        return tuple(filter(None, results))
 
 
 def process_of(processes: Mapping[DeviceId, DeviceProcess], device: DeviceId) -> DeviceProcess:
-    """Raises Unavailable."""
+    """Returns the device's process. Raises Unavailable if the device is not on this node."""
     if device not in processes:
         raise Unavailable("blocks.device_not_here", f"device {hex_id(device)} is not on this node")
     return processes[device]

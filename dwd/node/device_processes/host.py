@@ -38,7 +38,7 @@ from dwd.runtime.worker import Progress, Worker
 
 
 class ProcessHost:
-    """`on_restart` is called when a new process waits to open its device."""
+    """Manages the device processes. `on_restart` is called when a new process waits to open its device."""
 
     def __init__(self, node_context: NodeContext, build: str) -> None:
         clock, self._tasks = node_context.clock, Tasks("device processes", log_defect)
@@ -47,9 +47,9 @@ class ProcessHost:
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
         self.on_restart: Callable[[], None] = lambda: None
         self._processes, self._options = self.fragments.processes, options_of(node_context.settings)
-        self.scrub = _Scrub(self._processes, self._tasks, lambda: self._pace().scrub_days)
+        self.scrub = _Scrub(self._processes, self._tasks, lambda: self._build_pace().scrub_days)
         self.upkeep: tuple[Worker, ...] = tuple(
-            _Steps(one.name, self._processes, self._tasks) for one in (IndexWorker, CompactionWorker)
+            _Steps(worker.name, self._processes, self._tasks) for worker in (IndexWorker, CompactionWorker)
         )
         self.shard_server = ShardServer(self.purges, clock)
         self._setup = ProcessSetup(
@@ -59,9 +59,9 @@ class ProcessHost:
             clock=clock,
             tasks=self._tasks,
             calls=handlers_of(self.shard_server),
-            pace=self._pace,
+            pace=self._build_pace,
             on_report=self._take,
-            on_restart=self._restarted,
+            on_restart=self._notify_restart,
             pass_local=self.pass_local,
         )
 
@@ -85,7 +85,7 @@ class ProcessHost:
         return process
 
     async def close(self) -> None:
-        _ = await asyncio.gather(*(one.close() for one in self._processes.values()))
+        _ = await asyncio.gather(*(process.close() for process in self._processes.values()))
         await self._tasks.close()
 
     def pass_local(self, device: DeviceId, connection: socket.socket) -> None:
@@ -93,7 +93,7 @@ class ProcessHost:
         _ = process_of(self._processes, device).pass_on(connection, NewStream())
 
     async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
-        """Has it serve a bulk socket. The daemon keeps a copy of that, to shut it down when the call ends."""
+        """Passes a bulk socket to the device's process. The daemon keeps a copy, to shut it down when the call ends."""
         process = process_of(self._processes, device)
         process.require_response()  # a refusal after the ticket would look like a firewall
         async with bulk.admit(context) as connection:
@@ -105,7 +105,7 @@ class ProcessHost:
                     connection.shutdown(socket.SHUT_RDWR)
         raise Unavailable("blocks.device_process", "the process of the device has ended")
 
-    def _pace(self) -> Pace:
+    def _build_pace(self) -> Pace:
         pacing = self.fragments.pacing
         return Pace(
             repair_ceiling=pacing.ceiling, repair_fixed=pacing.fixed, lag=pacing.lag(), scrub_days=self.scrub_days()
@@ -118,7 +118,7 @@ class ProcessHost:
         if report.has_new_purge:
             self.purges.on_order()
 
-    def _restarted(self) -> None:
+    def _notify_restart(self) -> None:
         self.on_restart()
 
 
@@ -144,11 +144,11 @@ class _Steps:
         return progress is Progress.BUSY
 
     def _serving(self) -> Sequence[DeviceProcess]:
-        return [one for one in self._processes.values() if one.serves]
+        return [process for process in self._processes.values() if process.serves]
 
 
 class _Scrub(_Steps):
-    """Also implements `Scrubbing`."""
+    """Runs the scrub worker in each process, and implements `Scrubbing`."""
 
     def __init__(
         self, processes: Mapping[DeviceId, DeviceProcess], tasks: Tasks, period_days: Callable[[], float]
@@ -166,7 +166,7 @@ class _Scrub(_Steps):
         return choose_quiet_seconds(self.period_days)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
-        return {one.id: scrub for one in self._processes.values() if (scrub := one.status.scrub)}
+        return {process.id: scrub for process in self._processes.values() if (scrub := process.status.scrub)}
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
         ordered = [process for process in self._serving() if process.id in devices]

@@ -1,4 +1,4 @@
-"""What the daemon and the process of a device tell each other."""
+"""The messages between the daemon and a device process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.runtime.observability.increments import Increments
 from dwd.runtime.observability.recent_lines import NewLines
 
 STREAM_BYTES_MAX = 65_536
-"""The size of a `NewStream` as JSON."""
+"""The maximum size of a `NewStream` as JSON."""
 
 
 @frozen
@@ -35,7 +35,7 @@ class ProcessConfig:
 
 @frozen
 class NewStream:
-    """Comes with a connected socket. That of a bulk socket has the `caller`'s certificate, and a local one has none."""
+    """The message sent with a connected socket. `caller` is the peer's certificate, or empty for a local socket."""
 
     caller: bytes = b""
     credential: Credential | None = None
@@ -43,7 +43,7 @@ class NewStream:
 
 @frozen
 class Pace:
-    """What a heartbeat carries. `lag` is that of the daemon's event loop."""
+    """The repair and scrub settings that a heartbeat carries. `lag` is the lag of the daemon's event loop."""
 
     repair_ceiling: float
     repair_fixed: float | None
@@ -53,7 +53,7 @@ class Pace:
 
 @frozen
 class Status:
-    """The fields of the `Device` in the process, its scrub with the rate of that, and the rate allowed to repair."""
+    """The state of the `Device` in the process, with its scrub progress and rate, and its repair rate limit."""
 
     state: DeviceState = DeviceState.CLOSED
     reason: str = ""

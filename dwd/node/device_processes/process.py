@@ -95,7 +95,7 @@ def _take_stream(streams: socket.socket, handler: FragmentHandler, tasks: Tasks)
 
 
 async def _serve_stream(connection: socket.socket, stream: NewStream, handler: FragmentHandler) -> None:
-    """Shuts the connection down at the end, because closing it would leave the daemon's copy open."""
+    """Serves fragment requests. Shuts the socket down afterward, as a close would leave the daemon's copy open."""
     carrier: Opened[Buffer]
     with connection, suppress(OSError):
         try:

@@ -1,4 +1,4 @@
-"""What the daemon and the process of a device tell each other about a rebuild."""
+"""The messages about rebuilds between the daemon and a device process."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.net.rpc.bulk.tickets import BulkMode
 
 @frozen
 class RebuildOptions:
-    """These stay the same while the daemon runs."""
+    """The rebuild settings, which are fixed while the daemon runs."""
 
     node: NodeId
     bulk: BulkMode

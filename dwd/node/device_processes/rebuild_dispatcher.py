@@ -47,7 +47,10 @@ class RebuildDispatcher:
         return self.fallback.answers(device)
 
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
-        """Also raises DeadlineExceeded. If the caller goes away, the process works on until the deadline at most."""
+        """Runs the order in a device process, or else in the daemon. May also raise DeadlineExceeded.
+
+        If the caller is canceled, the process continues until the deadline at most.
+        """
         if (process := self._choose_process(order)) is not None:
             try:
                 return await self._delegate(process, order, deadline - self.clock.monotonic())
@@ -56,9 +59,9 @@ class RebuildDispatcher:
         return await self.fallback.rebuild(order, deadline=deadline)
 
     def _choose_process(self, order: RebuildOrder) -> DeviceProcess | None:
-        """An order of release 1.2 may mix the devices of a node. One process then writes to all of them."""
+        """Returns the first serving target's process. It writes to all local targets, which 1.2 may mix in an order."""
         for block in order.blocks:
-            targets = [at.device for at in block.make]
+            targets = [target.device for target in block.make]
             process = self.processes.get(maker_of(block.owned.stored, targets)) if targets else None
             if process is not None and process.serves:
                 return process

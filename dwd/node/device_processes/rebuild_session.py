@@ -34,7 +34,7 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 
 MEMORY_BYTES_MAX = 48 * MIB
-"""The fragments that one process holds for all its orders."""
+"""The memory that one process may use for the fragments of all its orders."""
 LAYOUTS_MAX = 32
 REPORTS_MAX = 200
 """Limits the size of a reply."""
@@ -109,7 +109,7 @@ class _ClusterView:
         self.addresses: dict[NodeId, str] = {}
         self._devices: dict[DeviceId, DeviceView] = {}
         self._layouts: dict[LayoutEpoch, Layout] = {}
-        """In the order of their last use."""
+        """The cached layouts, least recently used first."""
 
     def update(self, call: RebuildCall) -> None:
         self.addresses, self._devices = call.addresses, {view.device: view for view in call.devices}
@@ -143,7 +143,7 @@ class _ClusterView:
 
 
 class _DeviceRouter(FragmentRouter):
-    """Only one device is local to this process."""
+    """A router that treats only this process's own device as local."""
 
     def __init__(self, device: DeviceId, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         super().__init__(topology, local, remote)

@@ -1,4 +1,4 @@
-"""The methods that the daemon invokes in the process of a device, and those that this invokes in the daemon."""
+"""The RPC methods that the daemon and a device process offer each other."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class ProcessRebuilds(Protocol):
 
 
 class DeviceServer:
-    """Each method does what its namesake does in `Device`, `LocalFragments` or `ScrubWorker`."""
+    """Serves the daemon's calls by delegating to `Device`, `LocalFragments` and `ScrubWorker`."""
 
     def __init__(self, host: DeviceHost, config: ProcessConfig, vfs: str, pool: Executor) -> None:
         self._host, self._config, self._vfs, self._pool = host, config, vfs, pool
@@ -72,7 +72,7 @@ class DeviceServer:
             if "device" in gauge.labels or gauge.name.startswith(("dwd.process.descriptors.", "dwd.process.memory"))
         ]
         return Report(
-            status=self._status(),
+            status=self._build_status(),
             metrics=metrics,
             log=recent_lines.take(),
             findings=findings,
@@ -81,7 +81,7 @@ class DeviceServer:
         )
 
     async def open(self) -> Status:
-        """Reopens the device if this process has opened it before."""
+        """Opens the device, or reopens it if this process has opened it before."""
         config = self._config
         if self._device is None:
             options = DeviceOptions(
@@ -93,12 +93,12 @@ class DeviceServer:
             self._device = await self._host.open(config.path, config.marker, options, self._pool)
         else:
             await self._device.reopen()
-        return self._status()
+        return self._build_status()
 
     async def check(self) -> Status:
         if self._device is not None:
             await self._device.check()
-        return self._status()
+        return self._build_status()
 
     async def may_return(self) -> bool:
         return self._device is None or await self._device.may_return()
@@ -127,21 +127,21 @@ class DeviceServer:
 
     async def order_scrub(self, order: str, full_speed: bool) -> Status:
         await self._host.scrub.order(order, {self._id}, full_speed=full_speed)
-        return self._status()
+        return self._build_status()
 
     async def drop_scrub_order(self, order: str) -> Status:
         await self._host.scrub.drop_order(order)
-        return self._status()
+        return self._build_status()
 
     async def work(self, name: str) -> tuple[Progress, float]:
         """Runs one step of a worker, and also returns its `idle_seconds`."""
-        worker = next(one for one in (*self._host.upkeep, self._host.scrub) if one.name == name)
+        worker = next(item for item in (*self._host.upkeep, self._host.scrub) if item.name == name)
         return await worker.work(), worker.idle_seconds
 
     def _note_purge(self) -> None:
         self._has_new_purge = True
 
-    def _status(self) -> Status:
+    def _build_status(self) -> Status:
         exit_without_memory()  # or a write that failed for lack of it would count against the disk
         if (device := self._device) is None:
             return Status()
@@ -156,7 +156,7 @@ class DeviceServer:
 
 
 class ShardServer:
-    """Answers in the daemon which blocks the shards have, and where they belong."""
+    """Answers a device process's queries about blocks and layouts. It runs in the daemon."""
 
     def __init__(self, purges: Purges, clock: Clock) -> None:
         self._purges, self._clock = purges, clock
@@ -170,8 +170,8 @@ class ShardServer:
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]]) -> list[BlockId]:
         if self._purges.shards is None:
             raise Unavailable("blocks.starting", "this node is still starting")
-        found = await self._purges.shards.rows(blocks, deadline=self._clock.monotonic() + CALL_SECONDS)
-        return [block for block, _ in blocks if block in found]
+        existing = await self._purges.shards.rows(blocks, deadline=self._clock.monotonic() + CALL_SECONDS)
+        return [block for block, _ in blocks if block in existing]
 
 
 class ShardClient:

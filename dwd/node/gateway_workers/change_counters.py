@@ -21,7 +21,7 @@ _BYTES = 8 * (2 + len(_PLACES))
 
 
 class ChangeCounters:
-    """The daemon's side. Workers inherit `descriptor`."""
+    """Writes the counters in the daemon. Workers inherit `descriptor`."""
 
     def __init__(self) -> None:
         self.descriptor = portable.memory_file("dwd-board")
@@ -44,7 +44,7 @@ class ChangeCounters:
 
 
 class CounterReader:
-    """A worker's side. `live`, the number of the control database, and `suspects_generation` are as of `look`."""
+    """Reads the counters in a worker. `look` updates `suspects_generation` and `live`, the database's number."""
 
     def __init__(self, descriptor: int) -> None:
         self._memory = mmap.mmap(descriptor, _BYTES, access=mmap.ACCESS_READ)
@@ -53,9 +53,9 @@ class CounterReader:
 
     def look(self) -> frozenset[Part] | None:
         """Returns what changed since the last look, or None."""
-        shown = self._memory[:]
-        if shown == self._seen:
+        current = self._memory[:]
+        if current == self._seen:
             return None
-        before, now = memoryview(self._seen).cast("Q"), memoryview(shown).cast("Q")
-        self._seen, self.live, self.suspects_generation = shown, now[0], now[-1]
-        return frozenset(part for part, at in _PLACES.items() if before[at] != now[at] or before[0] != now[0])
+        before, now = memoryview(self._seen).cast("Q"), memoryview(current).cast("Q")
+        self._seen, self.live, self.suspects_generation = current, now[0], now[-1]
+        return frozenset(part for part, index in _PLACES.items() if before[index] != now[index] or before[0] != now[0])

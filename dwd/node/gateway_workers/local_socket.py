@@ -49,7 +49,7 @@ def open_local_socket(
     server: FragmentServer, tasks: Tasks, pass_on: PassLocal | None = None
 ) -> Iterator[socket.socket]:
     """Yields the worker's end, and serves the streams that come through it."""
-    own, other = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    daemon_end, worker_end = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
 
     async def serve(stream: socket.socket) -> None:
         carrier = await SocketCarrier.over(stream)
@@ -59,7 +59,7 @@ def open_local_socket(
             carrier.cut()
 
     def take() -> None:
-        device, descriptors, *_ = socket.recv_fds(own, _DEVICE_BYTES, 1)
+        device, descriptors, *_ = socket.recv_fds(daemon_end, _DEVICE_BYTES, 1)
         for descriptor in descriptors:
             stream = socket.socket(fileno=descriptor)
             if pass_on is None or not any(device):
@@ -68,9 +68,9 @@ def open_local_socket(
             with stream, suppress(Unavailable):  # the worker sees its stream end
                 pass_on(DeviceId(int.from_bytes(device)), stream)
 
-    with own, other:
-        asyncio.get_running_loop().add_reader(own, take)
+    with daemon_end, worker_end:
+        asyncio.get_running_loop().add_reader(daemon_end, take)
         try:
-            yield other
+            yield worker_end
         finally:
-            asyncio.get_running_loop().remove_reader(own)
+            asyncio.get_running_loop().remove_reader(daemon_end)

@@ -33,9 +33,9 @@ ROUND = struct.Struct(">QQ")
 ROUND_REQUEST = struct.Struct(">Q")
 """A message on the socket of read rounds is a list of these, one for each shard."""
 ROUND_HEAD = struct.Struct(">Q?")
-"""Begins an answer there: the shard, and whether an error follows in the place of a ROUND."""
+"""The header of a read round's reply: the shard, and whether an error follows instead of a ROUND."""
 AGE = struct.Struct(">d")
-"""The answer to CONFIRM: how many seconds old the copy of control is at most."""
+"""The reply to CONFIRM: the maximum age of the local control state, in seconds."""
 
 
 class _Message(BaseModel):
@@ -130,8 +130,8 @@ class Forwarded:
 
     def encode(self) -> bytes:
         record = self.record
-        noted = [record.request_id, record.method, record.operation, asdict(record.sender)]
-        return json.dumps([self.target, self.headers, noted, self.traced]).encode()
+        fields = [record.request_id, record.method, record.operation, asdict(record.sender)]
+        return json.dumps([self.target, self.headers, fields, self.traced]).encode()
 
     @classmethod
     def decode(cls, encoded: bytes) -> Forwarded:
@@ -141,20 +141,20 @@ class Forwarded:
 
 
 def encode_head(reply: Reply, record: AccessRecord, spans: bytes) -> bytes:
-    """Returns a reply without its bytes, and what logs and traces need to know of its request."""
+    """Encodes a reply without its body, with the request's details for logs and traces."""
     facts = record.facts or RequestFacts()
     head = {"status": reply.status, "length": reply.length, "object_bytes": reply.object_bytes}
-    noted = [record.caller, record.error, record.s3_error, facts.auth_type, facts.signature_version]
-    touched = [asdict(one) for one in reply.touched]
-    return json.dumps([head, dict(reply.headers), touched, noted, reply.stream is not None, spans.decode()]).encode()
+    fields = [record.caller, record.error, record.s3_error, facts.auth_type, facts.signature_version]
+    touched = [asdict(item) for item in reply.touched]
+    return json.dumps([head, dict(reply.headers), touched, fields, reply.stream is not None, spans.decode()]).encode()
 
 
 def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool, bytes]:
     """Fills the record. Returns the reply without its bytes, whether these are a stream, and the daemon's spans."""
-    head, headers, touched, noted, streams, spans = json.loads(encoded)
-    record.caller, record.error, record.s3_error, auth_type, version = noted
+    head, headers, touched, fields, streams, spans = json.loads(encoded)
+    record.caller, record.error, record.s3_error, auth_type, version = fields
     record.facts = RequestFacts(auth_type=auth_type, signature_version=version)
-    return Reply(**head, headers=headers, touched=[Touched(**one) for one in touched]), streams, spans.encode()
+    return Reply(**head, headers=headers, touched=[Touched(**item) for item in touched]), streams, spans.encode()
 
 
 offer_moved_names(__name__)

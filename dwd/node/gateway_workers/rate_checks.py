@@ -19,7 +19,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class RateChecks:
-    """A worker's side. It has one call under way at most."""
+    """Batches a worker's rate checks, with at most one call in flight."""
 
     def __init__(self, line: IpcClient, tasks: Tasks) -> None:
         self._line, self._tasks = line, tasks
@@ -27,7 +27,7 @@ class RateChecks:
         self._sender: asyncio.Task[None] | None = None
 
     def check(self, caller: str) -> asyncio.Future[None]:
-        """Takes one token. The future fails with Busy, or as a call does."""
+        """Takes one token. The future fails with Busy or with an IPC error."""
         if self._sender is None or self._sender.done():
             self._sender = self._tasks.spawn(self._send(), name="rate checks")
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()

@@ -23,11 +23,11 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
 BATCH_MAX = 500
-"""These two count records and followed objects."""
+"""Both limits count records plus the objects that are tracked for ransomware detection."""
 FOLLOWED_MAX = 100
-"""A sum is closed once it names so many objects."""
+"""An aggregate record is closed once it tracks this many objects."""
 SAMPLE_EVERY = 4
-"""One in so many single records keeps its sample."""
+"""One in this many individual records keeps its content sample."""
 _FIELDS = (
     *("id", "address", "tls_version", "action", "bucket", "key", "version", "credential", "who", "role"),
     *("presigned", "size", "code", "refused", "unproven", "notes"),
@@ -87,7 +87,7 @@ class FinishedRequests:
             self._add_to_sum(request, is_followed=_may_show_ransomware(request, self._overwrites))
 
     def take(self) -> bytes:
-        """Texts may hold bytes that are no UTF-8, which only `json` keeps."""
+        """Removes and encodes the next batch. It uses `json`, which preserves strings with invalid UTF-8."""
         self._close_sums()
         rows, entries_left = [], max(0, self._entries - BATCH_MAX)
         while self._entries > entries_left:
@@ -141,7 +141,7 @@ def decode_finished(encoded: bytes) -> Iterator[Request]:
 
 
 def encode_request(request: Request) -> bytes:
-    """Returns all that a check may look at. Hazard: the headers and the query hold secrets."""
+    """Encodes everything that a check may inspect. Hazard: the headers and the query contain secrets."""
     rest = {"headers": dict(request.headers), "query": dict(request.query), "signature_v2": request.signature_v2}
     return json.dumps([_values(request), request.effect, rest]).encode()
 
@@ -162,11 +162,11 @@ def apply_outcome(request: Request, encoded: bytes) -> None:
 
 
 def is_suspect(request: Request, suspects: frozenset[str]) -> bool:
-    return not suspects.isdisjoint((request.address, request.credential, request.who, *_networks(request.address)))
+    return not suspects.isdisjoint((request.address, request.credential, request.who, *_list_networks(request.address)))
 
 
 @lru_cache(maxsize=4_096)
-def _networks(address: str) -> tuple[str, ...]:
+def _list_networks(address: str) -> tuple[str, ...]:
     try:
         return tuple(str(ip_network((address, bits), strict=False)) for bits in ((64, 48) if ":" in address else (24,)))
     except ValueError:

@@ -15,23 +15,23 @@ from dwd.node.processes.calls import Handlers, IpcCall, Verb
 from dwd.runtime.tasks import Tasks
 
 OPEN_MAX = 100_000
-"""No worker has more requests in progress, so the oldest beyond this has lost its last call."""
+"""No worker has this many active requests. Beyond it, the oldest is assumed to have lost its final call."""
 
 
 class CheckedRequests:
-    """Lives as long as its worker, which ends with `tasks`."""
+    """Tracks one worker's open requests, and aborts them when `tasks` closes."""
 
     def __init__(self, middleware: Middleware, tasks: Tasks) -> None:
         self._middleware = middleware
         self._open: dict[int, Request] = {}
-        tasks.spawn(asyncio.Event().wait(), name="checked requests").add_done_callback(lambda _: self._break_off(0))
+        tasks.spawn(asyncio.Event().wait(), name="checked requests").add_done_callback(lambda _: self._abort_oldest(0))
 
     def handlers(self) -> Handlers:
         return {Verb.ADMIT: self._admit, Verb.RELEASE: self._release}
 
     async def _admit(self, call: IpcCall) -> bytes:
         self._open[call.subject] = request = decode_request(call.payload)
-        self._break_off(OPEN_MAX)
+        self._abort_oldest(OPEN_MAX)
         await self._middleware.screen(request)
         await self._middleware.admit(request)
         return b""
@@ -50,8 +50,8 @@ class CheckedRequests:
             self._middleware.finish(request)
         return b""
 
-    def _break_off(self, kept: int) -> None:
-        while len(self._open) > kept:
+    def _abort_oldest(self, limit: int) -> None:
+        while len(self._open) > limit:
             request = self._open.pop(next(iter(self._open)))
             request.code = BROKEN_OFF
             self._middleware.finish(request)

@@ -38,15 +38,17 @@ class Child(ChildProcess):
     ) -> None:
         super().__init__(process, line, clock, drain_seconds)
         self._handler, self._metrics = handler, metrics
-        self._told: DaemonState | None = None
+        self._sent_state: DaemonState | None = None
         self._is_idle = self._is_woken = False
         self._backlog = select.poll()
         for descriptor in sockets:
             self._backlog.register(descriptor, select.POLLIN)
 
     def is_resting(self) -> bool:
-        """A hung worker cannot call WAKE, so a connection that it has not accepted ends its rest too."""
-        return self._is_idle and not (self._is_woken or self._backlog.poll(0)) and self._handler.news() == self._told
+        """Returns whether the worker is idle. A pending connection ends that, since a hung worker cannot call WAKE."""
+        return (
+            self._is_idle and not (self._is_woken or self._backlog.poll(0)) and self._handler.news() == self._sent_state
+        )
 
     async def wake(self, _call: IpcCall) -> bytes:
         self._is_woken = True
@@ -54,24 +56,24 @@ class Child(ChildProcess):
 
     async def ask_pins(self, query: PinQuery) -> PinAnswer:
         """Raises DwError if the worker does not respond. One that has not started, or has exited, has no pins."""
-        if self._told is None or self.line.over.done():
+        if self._sent_state is None or self.line.over.done():
             return PinAnswer()
         deadline = self._clock.monotonic() + ASK_SECONDS
         return decode_value(PinAnswer, await self.line.call(Verb.PINS, 0, encode_value(query), deadline=deadline))
 
     async def heartbeat(self) -> None:
         for _ in range(HEARTBEATS_IN_A_ROW_MAX):
-            news, self._is_idle, self._is_woken = self._handler.news(), False, False
-            payload, self._told = b"" if news == self._told else news.encode(), news
+            state, self._is_idle, self._is_woken = self._handler.news(), False, False
+            payload, self._sent_state = b"" if state == self._sent_state else state.encode(), state
             answer = await self.line.call(Verb.PULSE, 0, payload, deadline=self._clock.monotonic() + STALL_SECONDS)
-            found = WorkerReport.model_validate_json(answer)
-            self._metrics.absorb(found.metrics)
-            recent_lines.absorb(found.log)
+            report = WorkerReport.model_validate_json(answer)
+            self._metrics.absorb(report.metrics)
+            recent_lines.absorb(report.log)
             BUCKETS.review(self._clock.monotonic())
-            self._handler.take(found)
-            self.active, self.leaving = found.active, found.leaving
-            if not found.more:
-                self._is_idle = found.is_idle
+            self._handler.take(report)
+            self.active, self.leaving = report.active, report.leaving
+            if not report.more:
+                self._is_idle = report.is_idle
                 return
 
 

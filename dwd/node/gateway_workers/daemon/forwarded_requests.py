@@ -32,7 +32,7 @@ _PASSED = metrics.counter(
 
 
 class ForwardedRequests:
-    """Lives as long as its worker: the requests end with `tasks`."""
+    """Tracks the requests that one worker has forwarded. They are canceled when `tasks` closes."""
 
     def __init__(self, server: S3Server, tasks: Tasks) -> None:
         self._server, self._tasks = server, tasks
@@ -40,7 +40,7 @@ class ForwardedRequests:
 
     def handlers(self) -> Handlers:
         return {
-            Verb.KEEP_RATE: self._keep_rate,
+            Verb.KEEP_RATE: self._check_rate,
             Verb.PASS_ON: self._begin,
             Verb.NEXT: self._next,
             Verb.FEED: self._feed,
@@ -48,7 +48,7 @@ class ForwardedRequests:
             Verb.DROP: self._drop,
         }
 
-    async def _keep_rate(self, call: IpcCall) -> bytes:
+    async def _check_rate(self, call: IpcCall) -> bytes:
         return await answer_rate_checks(call.payload, self._server.keep_rate)
 
     async def _begin(self, call: IpcCall) -> bytes:
@@ -60,25 +60,25 @@ class ForwardedRequests:
         return await request.next_step()
 
     async def _next(self, call: IpcCall) -> bytes:
-        request = self._request(call)
+        request = self._get_request(call)
         if call.payload and request.pace is not None:
             request.pace.adopt(call.payload)
         return await request.next_step()
 
     async def _feed(self, call: IpcCall) -> bytes:
-        self._request(call).fed.put_nowait(call.payload)
+        self._get_request(call).fed.put_nowait(call.payload)
         return b""
 
     async def _break_body(self, call: IpcCall) -> bytes:
-        self._request(call).fed.put_nowait(wire.decode(call.payload))
+        self._get_request(call).fed.put_nowait(wire.decode(call.payload))
         return b""
 
     async def _drop(self, call: IpcCall) -> bytes:
-        if found := self._open.get(call.subject):
-            _ = found[1].cancel()
+        if entry := self._open.get(call.subject):
+            _ = entry[1].cancel()
         return b""
 
-    def _request(self, call: IpcCall) -> _Request:
+    def _get_request(self, call: IpcCall) -> _Request:
         if call.subject not in self._open:
             raise Unavailable("gateway.request_over", "the daemon abandoned the request", hint="retry the request")
         return self._open[call.subject][0]
@@ -97,23 +97,23 @@ class _Request:
         self.pace: DownloadPace | None = None
 
     async def run(self, server: S3Server, passed: Forwarded) -> None:
-        """Returns once the worker has taken the last step, or has taken none for STALL_SECONDS."""
+        """Executes the request. Returns once the worker has taken the last step, or none for STALL_SECONDS."""
         last: bytes | Exception = bytes([Step.END])
         try:
             with tracing.recording(server.clock, "daemon.carry_out", wanted=passed.traced) as recording:
                 reply = await server.carry_out(passed.target, passed.headers, self, passed.record)
             head = encode_head(reply, passed.record, recording.encode() if recording else b"")
             if reply.stream is None:
-                await self._say(Step.HEAD, head)
-                await self._say_pieces([reply.body])
+                await self._send_step(Step.HEAD, head)
+                await self._send_pieces([reply.body])
             else:
                 self.pace = current_pace()
                 async with aclosing(reply.stream):
-                    await self._say(Step.HEAD, head)
-                    await self._say_pieces(reply.ahead)
+                    await self._send_step(Step.HEAD, head)
+                    await self._send_pieces(reply.ahead)
                     await self._wait_if_paced()
                     async for chunk in reply.stream:
-                        await self._say_pieces(chunk if isinstance(chunk, list) else [chunk])
+                        await self._send_pieces(chunk if isinstance(chunk, list) else [chunk])
                         del chunk
                         await self._wait_if_paced()
         except Exception as error:  # noqa: BLE001 - `next_step` raises it
@@ -124,7 +124,7 @@ class _Request:
                 await self._steps.join()
 
     async def read(self) -> bytes:
-        await self._say(Step.WANTS_BODY)
+        await self._send_step(Step.WANTS_BODY)
         async with asyncio.timeout(STALL_SECONDS):
             piece = await self.fed.get()
         if isinstance(piece, DwError):
@@ -149,13 +149,13 @@ class _Request:
             async with asyncio.timeout(STALL_SECONDS):
                 await self._wanted.wait()
 
-    async def _say_pieces(self, span: list[Buffer]) -> None:
+    async def _send_pieces(self, span: list[Buffer]) -> None:
         while span:
             data = memoryview(span.pop(0))
             for start in range(0, len(data), PIECE_BYTES):
-                await self._say(Step.PIECE, data[start : start + PIECE_BYTES])
+                await self._send_step(Step.PIECE, data[start : start + PIECE_BYTES])
 
-    async def _say(self, step: Step, payload: Buffer = b"") -> None:
+    async def _send_step(self, step: Step, payload: Buffer = b"") -> None:
         async with asyncio.timeout(STALL_SECONDS):
             await self._steps.put(bytes([step]) + payload)
         self._wanted.clear()

@@ -33,7 +33,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class WorkerPool:
-    """Has no workers outside of `serving`."""
+    """A node's gateway workers. They run only inside `serving`."""
 
     def __init__(self, node_context: NodeContext, metadata: Metadata) -> None:
         self._context, self._metadata = node_context, metadata
@@ -64,7 +64,7 @@ class WorkerPool:
                 )
 
         async with AsyncExitStack() as stack:
-            counters, build = self._counters(stack), await asyncio.to_thread(build_on_disk)
+            counters, build = self._open_counters(stack), await asyncio.to_thread(build_on_disk)
             heartbeats = await stack.enter_async_context(Tasks("pulses", log_defect))
             tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
             rounds = RoundServer(handler.read_round, node_context.clock, heartbeats)
@@ -73,7 +73,7 @@ class WorkerPool:
                 start = partial(
                     start_child,
                     build,
-                    partial(self._config, number, own, counters),
+                    partial(self._build_config, number, own, counters),
                     handler,
                     node_context.clock,
                     rounds,
@@ -98,7 +98,7 @@ class WorkerPool:
     def _note_crash(self, number: int) -> None:
         self._metadata.trail.note(worker_crash_note(self._context.clock.unix_ms(), number))
 
-    def _counters(self, stack: AsyncExitStack) -> ChangeCounters:
+    def _open_counters(self, stack: AsyncExitStack) -> ChangeCounters:
         counters, databases = ChangeCounters(), self._metadata.databases
         stack.callback(counters.close)
 
@@ -112,7 +112,7 @@ class WorkerPool:
         suspects.on_change()
         return counters
 
-    def _config(
+    def _build_config(
         self, number: int, sockets: list[socket.socket], counters: ChangeCounters, line: int, hatch: int
     ) -> WorkerConfig:
         return WorkerConfig(
@@ -124,5 +124,5 @@ class WorkerPool:
             line=line,
             hatch=hatch,
             board=counters.descriptor,
-            sockets=tuple(one.fileno() for one in sockets),
+            sockets=tuple(listener.fileno() for listener in sockets),
         )

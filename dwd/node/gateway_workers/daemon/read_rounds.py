@@ -1,4 +1,4 @@
-"""Runs the read rounds that gateway workers ask for. One round of a shard answers all workers that wait for it.
+"""Runs Raft ReadIndex rounds for gateway workers. One round of a shard answers all workers that wait for it.
 
 Invariants:
 * a worker gets only the index of a round that began after its request had arrived;

@@ -65,11 +65,14 @@ class WorkerRpcHandler:
         return self._network.routes.watch(changed)
 
     def news(self) -> DaemonState:
+        """Returns the daemon's current state, which heartbeats send to the workers."""
         network, databases = self._network, self._databases
         sound = filter(self._host.serves, self._host.groups())
         return DaemonState(
             credential=network.certificate.identity.credential,
-            addresses={node: at for node in network.membership.committed() if (at := network.channels.leads_to(node))},
+            addresses={
+                node: route for node in network.membership.committed() if (route := network.channels.leads_to(node))
+            },
             groups={group: (databases.live_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,
             suspects=frozenset(filter(str.isascii, self._middleware.suspects.names)),
@@ -115,7 +118,10 @@ class WorkerRpcHandler:
         return AGE.pack(self._meta.freshness.age_seconds())
 
     def _group(self, call: IpcCall) -> GroupId:
-        """Raises Unavailable if the worker may have authorized a caller from a quarantined control group replica."""
+        """Returns the call's group.
+
+        Raises Unavailable if the worker may have authorized the caller from a quarantined control group replica.
+        """
         if not self._host.serves(CONTROL_GROUP):
             self._meta.freshness.require()
         return GroupId(call.subject)

@@ -36,7 +36,10 @@ class Forwarder:
         self.suspected: frozenset[str] = frozenset()
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
-        """A form's signer is known only after its body is read, when it is too late to forward the request."""
+        """Returns whether the daemon must handle the request.
+
+        While any caller is suspect, all POST forms are forwarded. Their signer is in the body, which is read too late.
+        """
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
 
     def suspects(self, request: Request) -> bool:
@@ -61,22 +64,22 @@ class Forwarder:
         number = next(self._numbers)
         feeding: asyncio.Task[None] | None = None
         try:
-            said = await self._line.call(Verb.PASS_ON, number, passed.encode())
-            while said[0] != Step.END:
-                if said[0] == Step.WANTS_BODY:  # in a task, for the daemon may answer before a slow client goes on
+            step = await self._line.call(Verb.PASS_ON, number, passed.encode())
+            while step[0] != Step.END:
+                if step[0] == Step.WANTS_BODY:  # in a task, for the daemon may answer before a slow client goes on
                     feeding = self._tasks.spawn(self._feed(number, body), name="feed")
-                elif said[0] != Step.WORKING:
-                    span: list[Buffer] = [memoryview(said)[1:]]
-                    del said  # the writer empties the list before it waits for the client
+                elif step[0] != Step.WORKING:
+                    span: list[Buffer] = [memoryview(step)[1:]]
+                    del step  # the writer empties the list before it waits for the client
                     yield span
-                said = await self._next(number, passed.record.method)
+                step = await self._fetch_next_step(number, passed.record.method)
         finally:
             with suppress(DwError):  # the daemon forgets it in the end
                 _ = self._tasks.spawn(self._line.call(Verb.DROP, number), name="drop")
             if feeding is not None and feeding.cancel():
                 _ = await asyncio.wait({feeding})
 
-    async def _next(self, number: int, method: str) -> bytes:
+    async def _fetch_next_step(self, number: int, method: str) -> bytes:
         """Returns the next step. The daemon has the request by now, so no error may say that nothing was changed."""
         pace = current_pace()
         try:

@@ -58,13 +58,16 @@ LOG_BYTES_MAX = MIB
 KEY_CHARACTERS_MAX = 200_000
 """These three limit the size of a heartbeat reply."""
 IDLE_HEARTBEATS = 5
-"""A worker rests after so many heartbeats without a request, when what follows a request is reported too."""
+"""A worker counts as idle after this many heartbeats without a request. By then it has reported everything."""
 NO_NODE = NodeId(0)
 """A worker holds no device and no replica, so nothing is local to it."""
 
 
 class Gateway:
-    """Call `open` first. It accepts connections after the first heartbeat, and is the `Directory` of its channels."""
+    """A worker's S3 server, and the `Directory` of its channels.
+
+    Call `open` first. It accepts connections after the first heartbeat.
+    """
 
     _store: ErasureBlockStore
     _server: S3Server
@@ -106,8 +109,8 @@ class Gateway:
         rounds = await SocketCarrier.over(socket.socket(fileno=self._config.rounds))
         stack.callback(rounds.cut)
         self._host.batch_reads(rounds, process.clock).add_done_callback(lambda _: self._line.over.cancel())
-        hatch = stack.enter_context(socket.socket(fileno=self._config.hatch))
-        dialer = LocalDialer(self._channels, self._config.bulk, process.identity.node_id, hatch)
+        local_socket = stack.enter_context(socket.socket(fileno=self._config.hatch))
+        dialer = LocalDialer(self._channels, self._config.bulk, process.identity.node_id, local_socket)
         if settings.blocks.device_processes:
             dialer.has_parts.add(process.identity.node_id)
         remote = RemoteFragments(self._channels, process.clock, dialer)
@@ -159,7 +162,7 @@ class Gateway:
         self._idle_heartbeats = 0
 
     def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
-        """Until the next heartbeat names the new suspects, anybody may be one."""
+        """Returns whether this worker can handle the request. It cannot while its list of suspects is outdated."""
         self._daemon.catch_up()
         knows_suspects = self._counters.suspects_generation == self._news.suspects_generation
         return knows_suspects and self._triage.is_plain(head, operation)
@@ -170,7 +173,7 @@ class Gateway:
     async def _heartbeat(self, call: IpcCall) -> bytes:
         exit_without_memory()
         if call.payload:
-            self._learn(DaemonState.model_validate_json(call.payload))
+            self._apply_state(DaemonState.model_validate_json(call.payload))
         self._daemon.catch_up()
         if not self._accepting:
             self._accepting = True
@@ -198,19 +201,19 @@ class Gateway:
             is_idle=self._idle_heartbeats >= IDLE_HEARTBEATS,
         ).encode()
 
-    def _learn(self, news: DaemonState) -> None:
-        before, self._news = self._news, news
-        if news.credential != before.credential:
-            self._channels.renew(news.credential, leave_seconds=CALL_SECONDS)
-        for node, _ in before.addresses.items() - news.addresses.items():
-            has_failed = news.addresses.get(node, "").startswith(TUNNEL)
+    def _apply_state(self, state: DaemonState) -> None:
+        before, self._news = self._news, state
+        if state.credential != before.credential:
+            self._channels.renew(state.credential, leave_seconds=CALL_SECONDS)
+        for node, _ in before.addresses.items() - state.addresses.items():
+            has_failed = state.addresses.get(node, "").startswith(TUNNEL)
             self._channels.forget(node, leave_seconds=0 if has_failed else CLOSE_GRACE_SECONDS)
-        if news.stopping is not None:
-            self._listener_state.stop(news.stopping)
-        self._forwarder.suspected = news.suspects
-        self._middleware.finished.follow(news.sampling_secret)
-        self._databases.follow_all(news.groups)
-        self._server.meter.follow(news.objectives)
+        if state.stopping is not None:
+            self._listener_state.stop(state.stopping)
+        self._forwarder.suspected = state.suspects
+        self._middleware.finished.follow(state.sampling_secret)
+        self._databases.follow_all(state.groups)
+        self._server.meter.follow(state.objectives)
 
     async def _drain(self, _call: IpcCall) -> bytes:
         _ = self._tasks.spawn(self._leave_without_quorum(), name="quorum watch")

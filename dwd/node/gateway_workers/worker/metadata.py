@@ -1,4 +1,4 @@
-"""Metadata in a worker. To `MetaClient` a worker is a replica that never leads, and its daemon is every leader.
+"""Metadata access in a worker. `MetaClient` sees the worker as a follower, and the daemon as every leader.
 
 A read asks the daemon for a read round and then reads the daemon's database. Commands are encoded here, under sessions
 of the worker's own, and the daemon routes their bytes.
@@ -47,7 +47,7 @@ class DaemonPeer:
         self._line, self._counters, self._databases = line, board, databases
 
     def catch_up(self) -> None:
-        """Makes this process see control as the daemon sees it now."""
+        """Updates this process's view of the control state to match the daemon's."""
         if parts := self._counters.look():
             self._databases.follow(CONTROL_GROUP, self._counters.live)
             self._databases.changed(parts)
@@ -71,8 +71,8 @@ class DaemonPeer:
 
     async def answer(self, _node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         encoded = await self.call(Verb.ANSWER, group, codec.encode_question(query), deadline=deadline)
-        found: A = codec.decode_answer(encoded)
-        return found
+        result: A = codec.decode_answer(encoded)
+        return result
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
         """Does nothing, since the daemon stays the one to ask."""
@@ -91,7 +91,7 @@ class ConsensusProxy:
         return self._rounds.over
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
-        """Reads of the control group are rare and may wait long, so each is a call with its own deadline."""
+        """Returns the index to read at. Control group reads are rare and may be slow, so they are not batched."""
         with tracing.span("raft.read_index", group=group):
             if self._rounds is not None and group != CONTROL_GROUP:
                 return await self._rounds.join(group, deadline)

@@ -15,7 +15,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class WorkerMiddleware(Middleware):
-    """The daemon learns of all other requests from `finished`, with the next heartbeat."""
+    """Sends checked requests to the daemon at once. Others wait in `finished` for the next heartbeat."""
 
     def __init__(self, line: IpcClient, tasks: Tasks, is_checked: Callable[[Request], bool]) -> None:
         super().__init__()

@@ -47,7 +47,7 @@ async def _serve(descriptor: int) -> None:
     settings = config.settings
     prepare_process(options_of(settings))
     _ = structlog.contextvars.bind_contextvars(gateway_worker=config.number)
-    process = _process_context(settings)
+    process = _load_context(settings)
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
         line = IpcClient(await SocketCarrier.over(socket.socket(fileno=config.line)), process.clock, tasks)
@@ -60,7 +60,7 @@ async def _serve(descriptor: int) -> None:
         await answer_calls(heartbeats, handlers, process.clock, tasks)
 
 
-def _process_context(settings: Settings) -> ProcessContext:
+def _load_context(settings: Settings) -> ProcessContext:
     paths, clock = paths_of(settings), SystemClock()
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     ring = decrypt_keyring(identity.sealing, OsFiles().read(paths.keyring))

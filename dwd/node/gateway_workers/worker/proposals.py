@@ -54,7 +54,7 @@ class _Batch:
 
 
 class ProposalBatcher:
-    """One for each worker. The windows of the worker's sessions bound what it holds."""
+    """Batches one worker's proposals. The worker's session windows limit how many can wait."""
 
     def __init__(self, send: Send, tasks: Tasks) -> None:
         self._send, self._tasks = send, tasks

@@ -26,11 +26,14 @@ from dwd.runtime.tasks import Tasks
 SWEEP_SECONDS = 0.25
 
 _Reads: TypeAlias = list[tuple[float, asyncio.Future[LogIndex]]]
-"""Each with its deadline."""
+"""Waiting reads, each with its deadline."""
 
 
 class RoundClient:
-    """Calls `on_round` with a shard and its live database before the reads go on. `over` ends with the connection."""
+    """Requests ReadIndex rounds from the daemon. `over` completes when the connection ends.
+
+    Before reads resume, it calls `on_round` with the shard and the number of its live database.
+    """
 
     def __init__(
         self, daemon: SocketCarrier, on_round: Callable[[GroupId, int], None], clock: Clock, tasks: Tasks
@@ -38,7 +41,7 @@ class RoundClient:
         self._daemon, self._on_round, self._clock = daemon, on_round, clock
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[GroupId, _Reads] = {}
-        self._asked: dict[GroupId, _Reads] = {}
+        self._in_flight: dict[GroupId, _Reads] = {}
         self._due = asyncio.Event()
         self._sweep_timer: asyncio.TimerHandle | None = None
         _ = tasks.spawn(self._send(), name="round requests")
@@ -48,7 +51,7 @@ class RoundClient:
         """Returns the future index to read at. It fails as `Host.read_index` does."""
         future: asyncio.Future[LogIndex] = self._loop.create_future()
         self._waiting.setdefault(group, []).append((deadline, future))
-        if group not in self._asked:
+        if group not in self._in_flight:
             self._due.set()
         if self._sweep_timer is None:
             self._sweep_timer = self._loop.call_later(SWEEP_SECONDS, self._sweep)
@@ -58,14 +61,14 @@ class RoundClient:
         while True:
             _ = await self._due.wait()
             self._due.clear()
-            groups = self._waiting.keys() - self._asked.keys()
-            self._asked.update({group: self._waiting.pop(group) for group in groups})
+            groups = self._waiting.keys() - self._in_flight.keys()
+            self._in_flight.update({group: self._waiting.pop(group) for group in groups})
             await self._daemon.write(b"".join(map(ROUND_REQUEST.pack, groups)))
 
     async def _receive(self) -> None:
         while (answer := await self._daemon.read()) is not None:
             group, has_failed = ROUND_HEAD.unpack_from(answer)
-            reads = self._asked.pop(group)
+            reads = self._in_flight.pop(group)
             try:
                 if has_failed:
                     raise wire.decode(bytes(answer[ROUND_HEAD.size :]))
@@ -84,7 +87,7 @@ class RoundClient:
         """Fails the reads that a stalled daemon has left waiting, and forgets clients that are gone."""
         now = self._clock.monotonic()
         error = Unavailable("gateway.no_answer", "the daemon did not confirm a read in time", hint="try another node")
-        batches = (*self._waiting.values(), *self._asked.values())
+        batches = (*self._waiting.values(), *self._in_flight.values())
         for reads in batches:
             _fail([(deadline, future) for deadline, future in reads if deadline + GRACE_SECONDS <= now], error)
             reads[:] = [(deadline, future) for deadline, future in reads if not future.done()]

@@ -45,19 +45,22 @@ FREQUENT = frozenset(
 )
 _DELETIONS = frozenset({Operation.DELETE_OBJECT, Operation.DELETE_OBJECTS})
 _CHECKED_LATE = frozenset({Operation.POST_OBJECT, Operation.DELETE_OBJECTS})
-"""Only their bodies tell who asks, or for which keys."""
-_LOOKS = frozenset({Effect.READ, Effect.LIST})
+"""The operations whose caller or keys are known only from the body."""
+_READ_EFFECTS = frozenset({Effect.READ, Effect.LIST})
 
 
 class Triage:
-    """Also implements `dwd.objects.restores_port.Restores`, for a restore that begins in the middle of a request."""
+    """Decides whether the worker or the daemon handles a request.
+
+    It also implements `dwd.objects.restores_port.Restores`, in case a restore begins during a request.
+    """
 
     def __init__(self, view: ControlView, databases: GuestDatabases) -> None:
         self._view, self._databases = view, databases
         self._levels = Levels()
 
     def is_plain(self, head: RequestHead, operation: Operation) -> bool:
-        """Returns whether the worker can do all that the request needs. In any doubt it cannot."""
+        """Returns whether the worker can handle the request itself. If in doubt, returns False."""
         if operation not in FREQUENT or CONTROL_GROUP not in self._databases.sound or not head.bucket.isascii():
             return False
         try:
@@ -77,7 +80,7 @@ class Triage:
     def is_checked(self, bucket: str, effect: Effect) -> bool:
         """Returns whether the daemon has to check or record the access."""
         level = self._levels.of(self._view.topology(), bucket)
-        return level > (Audit.WRITES if effect in _LOOKS else Audit.OFF) or is_guarded(self._view, bucket)
+        return level > (Audit.WRITES if effect in _READ_EFFECTS else Audit.OFF) or is_guarded(self._view, bucket)
 
     def are_running(self) -> bool:
         jobs = self._view.live_jobs()
