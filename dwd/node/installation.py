@@ -1,4 +1,4 @@
-"""Tells diagnosis what the settings of this node say, and which fast paths its platform lacks."""
+"""Describes this node's settings for diagnostics, and finds the fast paths that its platform lacks."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def installation_of(node_context: NodeContext) -> Installation:
 
 
 def s3_listener(settings: Settings) -> S3Listener:
-    """Names the host by its domain, or else by an address of the node that is no wildcard."""
+    """Describes the S3 endpoint. Its host is the configured domain, or else a non-wildcard address of the node."""
     address = settings.advertise if settings.listen.s3.is_wildcard else settings.listen.s3
     host = settings.s3.domain or str(address).rpartition(":")[0]
     return S3Listener(scheme="https" if settings.tls.s3_certificate else "http", host=host, region=settings.s3.region)

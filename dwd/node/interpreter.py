@@ -1,4 +1,4 @@
-"""Prepares a process of a node, be it the daemon, a gateway worker or that of a device."""
+"""Sets up a node's process: the daemon, a gateway worker or a device process."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ if TYPE_CHECKING:
     from dwd.node.config.settings import Settings
 
 GC_THRESHOLDS = (5_000, 3, 400)
-"""A collection holds the event loop for about half a microsecond an object. The first two numbers bound what all but
-full ones look through (25,000 objects), the third keeps those rare. `gc.freeze` exempts what lives since the start.
+"""The garbage collector's thresholds. A collection blocks the event loop for about 0.5 us per object.
+
+The first two limit partial collections to 25,000 objects, and the third keeps full ones rare. `gc.freeze` exempts the
+objects created at startup.
 """
 
 

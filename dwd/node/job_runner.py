@@ -19,7 +19,7 @@ _log = structlog.get_logger("dwd.node")
 @asynccontextmanager
 async def job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[JobRunner]:
     """Releases the leases of the running jobs when the block ends."""
-    async with Tasks("jobs", _failed) as tasks:
+    async with Tasks("jobs", _log_failure) as tasks:
         node = context.identity.node_id
         runner = JobRunner(node=node, meta=meta, kinds=(), tasks=tasks, clock=context.clock, rng=context.rng)
         with runner.watched():
@@ -31,6 +31,6 @@ def is_finalizing(meta: MetaClient) -> bool:
     return any(row.kind == "upgrade.finalize" and row.state is JobState.RUNNING for row in meta.view.live_jobs())
 
 
-def _failed(name: str, error: BaseException) -> None:
-    """Log a defect: the job's lease lapses, and another node takes it."""
+def _log_failure(name: str, error: BaseException) -> None:
+    """Logs an unexpected error. The job's lease expires, and another node takes over."""
     _log.error("running a job failed", task=name, exc_info=error)

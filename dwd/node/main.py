@@ -50,12 +50,12 @@ def run_daemon(
     former: Sequence[FormerName] = (),
     set_up: SetUp | None = None,
 ) -> int:
-    """Run a node until it is told to stop, on `ports` instead of the real ones if any are given.
+    """Runs a node until it is told to stop. `ports` replaces the real system interfaces, if given.
 
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
     pin_package()
-    _say_descriptors(settings, prepare_process(options_of(settings)))
+    _log_descriptors(settings, prepare_process(options_of(settings)))
     for name in former:
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
@@ -76,11 +76,11 @@ def _exit_if_a_disk_hangs(code: int) -> None:
                 os._exit(code)
 
 
-def _say_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
-    found = fd_budget(settings, limit.soft)
-    facts = {"limit": limit.soft, "raised_from": limit.before, "needed": found.needed, "store": found.store}
-    facts |= {"s3": found.s3, "grpc": found.grpc, "admin": found.admin}
-    if found.short:
+def _log_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
+    budget = fd_budget(settings, limit.soft)
+    facts = {"limit": limit.soft, "raised_from": limit.before, "needed": budget.needed, "store": budget.store}
+    facts |= {"s3": budget.s3, "grpc": budget.grpc, "admin": budget.admin}
+    if budget.short:
         hint = "raise LimitNOFILE (systemd) or the hard limit of ulimit -n"
         _log.warning("too few file descriptors for the configured connection limits", hint=hint, **facts)
     else:

@@ -1,4 +1,4 @@
-"""Consensus and metadata of a node: host, databases, client, audit trail."""
+"""Builds a node's Raft host, metadata databases, metadata client and audit log."""
 
 from __future__ import annotations
 
@@ -42,9 +42,9 @@ from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.tasks import Tasks
 
 MACHINE_THREADS = 8
-"""On which the state machines of all groups take turns."""
+"""The number of threads that the state machines of all groups share."""
 SNAPSHOT_THREADS = 4
-"""For copies of databases, sent and received; started when first needed."""
+"""The number of threads that send and receive snapshots. They start on first use."""
 RELAY_VERSION = 15
 """A group is raised to this version only once every node runs a release that knows relays."""
 SUSPECT_SECONDS = 2.0
@@ -64,18 +64,18 @@ class Metadata:
         return self.trail_parts.recorder
 
     def leave(self, seconds: float = LEAVE_SECONDS) -> None:
-        """Begin to stop: whoever waits for a quorum that is gone is waited for only so long."""
+        """Begins the shutdown. Requests that still wait for a quorum fail after `seconds`."""
         self.client.leave(seconds)
         asyncio.get_running_loop().call_later(seconds, self.host.fail_waiting)
 
     @classmethod
     @asynccontextmanager
     async def open(cls, node_context: NodeContext, network: Network, log: LogStore) -> AsyncIterator[Metadata]:
-        """Recover every group of the log. Raises DwError."""
-        transport = _transport(node_context, network)
+        """Recovers and starts every Raft group in the log. Raises DwError."""
+        transport = _build_transport(node_context, network)
         clocks = GrpcClocks(network.channels, node_context.clock)
         clocks.register(network.server)
-        databases = _databases(node_context)
+        databases = _build_databases(node_context)
         lanes, bulk, machine_resources = await _prepare_machines(node_context, databases)
         host = Host(
             node=node_context.identity.node_id,
@@ -88,7 +88,7 @@ class Metadata:
             bulk=bulk,
             clock=node_context.clock,
             rng=node_context.rng,
-            options=_options(node_context),
+            options=_build_options(node_context),
             on_fatal=node_context.on_fatal,
             clocks=clocks,
         )
@@ -114,7 +114,7 @@ class Metadata:
                 Tasks("metadata", lambda _name, error: node_context.on_fatal(error)) as tasks,
                 open_trail(node_context, network, host, client, local, peers, audit) as trail,
             ):
-                _ = network.routes.watch(partial(_heed_links, network, host))
+                _ = network.routes.watch(partial(_report_poor_links, network, host))
                 _ = tasks.spawn(client.freshness.run(), name="freshness")
                 with host.watched():
                     yield cls(
@@ -138,7 +138,7 @@ async def open_trail(
     peers: Peers,
     checker: StateChecker,
 ) -> AsyncIterator[AuditContext]:
-    """Whatever notes events has to stop first, so that its last events are sent or spooled."""
+    """Opens the audit log. Event sources must stop before it closes, so their last events are sent or spooled."""
     node, clock, remote = node_context.identity.node_id, node_context.clock, GrpcStateCheck(network.channels)
 
     async def suspect(holder: NodeId, why: str) -> None:
@@ -160,7 +160,7 @@ async def open_trail(
             yield audit
 
 
-def _heed_links(network: Network, host: Host) -> None:
+def _report_poor_links(network: Network, host: Host) -> None:
     if network.routes.has_poor_links():
         host.note_poor_links()
 
@@ -183,7 +183,7 @@ async def _prepare_machines(
         return lanes, bulk, stack.pop_all()
 
 
-def _databases(node_context: NodeContext) -> Databases:
+def _build_databases(node_context: NodeContext) -> Databases:
     return Databases(
         node_context.paths.groups,
         cluster=node_context.identity.cluster_id,
@@ -193,7 +193,7 @@ def _databases(node_context: NodeContext) -> Databases:
     )
 
 
-def _transport(node_context: NodeContext, network: Network) -> GrpcTransport:
+def _build_transport(node_context: NodeContext, network: Network) -> GrpcTransport:
     transport = GrpcTransport(
         node=node_context.identity.node_id,
         channels=network.channels,
@@ -205,7 +205,7 @@ def _transport(node_context: NodeContext, network: Network) -> GrpcTransport:
     return transport
 
 
-def _options(node_context: NodeContext) -> HostOptions:
+def _build_options(node_context: NodeContext) -> HostOptions:
     raft = node_context.settings.raft
     return HostOptions(
         tick_ms=raft.tick_ms,

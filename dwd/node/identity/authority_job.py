@@ -1,13 +1,13 @@
-"""Kinds "authority.rotate" and "authority.drop": another certificate authority takes over, and the old one goes.
+"""The jobs "authority.rotate" and "authority.drop", which replace the cluster's CA and remove the old one.
 
-    make a new authority      its key drawn here and kept sealed in control; nodes trust it as soon as they hear of it
-    have all nodes trust it   all there are, also those that are down: one that does not could speak to nobody later
-    give operators time       dwctl takes over whom to trust whenever it speaks to the cluster
+    make a new authority      stores its encrypted key in the control group; nodes trust it once they see it
+    have all nodes trust it   waits even for nodes that are down, which would otherwise be locked out
+    give operators time       dwctl updates its trusted CAs whenever it contacts the cluster
     sign with it              one command of control, which names the nodes that were seen to trust it
-    renew all nodes           each makes itself a certificate of the new authority, while everything goes on
+    renew all nodes           each node issues itself a certificate from the new CA, without downtime
 
-The old authority is trusted on, for operators and tokens of its time, until it is dropped. Dying anywhere is harmless:
-what was done is seen in control and at the nodes, and a step is begun again from that.
+The old CA stays trusted for existing operators and tokens until it is dropped. A crash at any point is safe:
+each step resumes from the state of the control group and the nodes.
 """
 
 from __future__ import annotations
@@ -48,21 +48,21 @@ OPERATORS_MINUTES_MAX = 90 * 24 * 60
 
 
 class Control(Protocol):
-    """What the kinds ask of metadata."""
+    """The metadata reads that the CA jobs need."""
 
     async def read(self, query: Query[A], *, deadline: float) -> A: ...
 
 
 class Certificates(Protocol):
-    """The way to what nodes hold."""
+    """Fetches the certificate state of nodes."""
 
     async def held(self, node: NodeId) -> Held:
-        """Ask a node what it holds. Raises DwError when it does not answer."""
+        """Returns the node's issuer and trusted CAs. Raises DwError if it does not respond."""
         ...
 
 
 class Nodes:
-    """What both kinds ask of the cluster."""
+    """Checks the certificate state of all nodes for the CA jobs."""
 
     def __init__(self, meta: Control, certificates: Certificates, clock: Clock) -> None:
         self._meta, self._certificates, self._clock = meta, certificates, clock
@@ -71,20 +71,20 @@ class Nodes:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + READ_SECONDS)
 
     async def lacking(self, is_so: Callable[[Held], bool]) -> tuple[tuple[NodeId, ...], tuple[str, ...]]:
-        """Return all nodes there are, and the names of those of which it is not so, or that do not answer."""
+        """Returns the ids of all nodes, and the names of those that fail the predicate or do not respond."""
         rows = (await self.topology()).nodes
-        told = await map_concurrent(rows, lambda row: self._says(row, is_so), at_once=ASKED_AT_ONCE)
-        missing = sorted(row.name for row, so in zip(rows, told, strict=True) if not so)
+        results = await map_concurrent(rows, lambda row: self._satisfies(row, is_so), at_once=ASKED_AT_ONCE)
+        missing = sorted(row.name for row, passed in zip(rows, results, strict=True) if not passed)
         return tuple(row.node for row in rows), tuple(missing)
 
-    async def _says(self, row: NodeRow, is_so: Callable[[Held], bool]) -> bool:
+    async def _satisfies(self, row: NodeRow, is_so: Callable[[Held], bool]) -> bool:
         try:
             return is_so(await self._certificates.held(row.node))
         except DwError:
             return False
 
     async def wait_for(self, job: RunningJob, is_so: Callable[[Held], bool], what: str) -> tuple[NodeId, ...]:
-        """Return the nodes there are, once it is so of all of them."""
+        """Waits until all nodes satisfy the predicate, and returns their ids."""
         while True:
             nodes, missing = await self.lacking(is_so)
             if not missing:
@@ -94,14 +94,14 @@ class Nodes:
 
 
 class RotateAuthorityKind:
-    """Argument: operators_minutes, how long operators have to take over whom to trust."""
+    """The job that rotates the CA. Its argument `operators_minutes` is how long operators get to fetch the new one."""
 
     name = "authority.rotate"
 
     def __init__(
         self, nodes: Nodes, ring: Keyring, clock: Clock, tell_regions: Callable[[], Awaitable[tuple[str, ...]]]
     ) -> None:
-        """`tell_regions` tells the other regions whom to trust, and returns those that have not heard."""
+        """`tell_regions` sends the trusted CAs to the other regions, and returns those that still lack them."""
         self._nodes, self._ring, self._clock = nodes, ring, clock
         self._tell_regions = tell_regions
 
@@ -111,10 +111,10 @@ class RotateAuthorityKind:
         *,
         force: bool,  # noqa: ARG002 - nothing is refused that could be forced
     ) -> JobPlan:
-        minutes = _minutes(arguments)
+        minutes = _parse_minutes(arguments)
         topology = await self._nodes.topology()
-        signing = authority_name(_cluster(topology).authority_certificate)
-        if (row := _staged(topology)) is not None:
+        signing = authority_name(_require_cluster(topology).authority_certificate)
+        if (row := _find_staged(topology)) is not None:
             raise Conflict(
                 "authority.rotating", f"a rotation to CA {row.name} is already in progress", hint="see `dwctl job list`"
             )
@@ -144,62 +144,62 @@ class RotateAuthorityKind:
 
     async def run(self, job: RunningJob) -> None:
         old = str(json.loads(job.plan.details)["from"])
-        new = await self._new(old)
+        new = await self._find_new_ca(old)
         match job.step:
             case 0:
                 if new is None:
-                    await self._make(job)
+                    await self._stage_new_ca(job)
             case 1:
-                name = _required(new)
+                name = _require_ca(new)
                 await self._nodes.wait_for(
                     job, lambda held: name in held.trusted, "nodes that do not trust the new CA yet"
                 )
             case 2:
-                await self._give_time(job, old)
+                await self._wait_for_operators(job, old)
             case 3:
-                await self._switch(job, _required(new), old)
+                await self._switch(job, _require_ca(new), old)
             case 4:
-                name = _required(new)
+                name = _require_ca(new)
                 await self._nodes.wait_for(job, lambda held: held.issuer == name, "nodes without a new certificate")
             case _:
                 raise InvariantViolation(f"{self.name} has no step {job.step}")
 
     async def verify(self, job: RunningJob) -> None:
         old = str(json.loads(job.plan.details)["from"])
-        name = _required(await self._new(old))
+        name = _require_ca(await self._find_new_ca(old))
         await self._nodes.wait_for(job, lambda held: held.issuer == name, "nodes without a new certificate")
         job.conclude(f"CA {name} is active; {old} stays trusted until you run dwctl cluster authority drop {old}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Take back a new authority that does not sign yet; one that does stays."""
+        """Drops the new CA, unless it is already signing certificates."""
         topology = await self._nodes.topology()
-        row = _staged(topology)
+        row = _find_staged(topology)
         if row is not None:
             await job.control(DropAuthority(name=row.name, nodes=tuple(node.node for node in topology.nodes)))
 
-    async def _new(self, old: str) -> str | None:
-        """Return the authority that takes over, staged or signing already."""
+    async def _find_new_ca(self, old: str) -> str | None:
+        """Returns the name of the new CA, whether staged or active, or None if there is none."""
         topology = await self._nodes.topology()
-        row = _staged(topology)
+        row = _find_staged(topology)
         if row is not None:
             return row.name
-        signing = authority_name(_cluster(topology).authority_certificate)
+        signing = authority_name(_require_cluster(topology).authority_certificate)
         return None if signing == old else signing
 
-    async def _make(self, job: RunningJob) -> None:
-        cluster = _cluster(await self._nodes.topology())
-        made = create_authority(cluster.cluster, clock=self._clock)
+    async def _stage_new_ca(self, job: RunningJob) -> None:
+        cluster = _require_cluster(await self._nodes.topology())
+        authority = create_authority(cluster.cluster, clock=self._clock)
         await job.control(
             StageAuthority(
-                name=authority_name(made.certificate),
-                certificate=made.certificate,
-                sealed_key=encrypt_authority_key(self._ring, made),
+                name=authority_name(authority.certificate),
+                certificate=authority.certificate,
+                sealed_key=encrypt_authority_key(self._ring, authority),
             )
         )
 
-    async def _give_time(self, job: RunningJob, old: str) -> None:
+    async def _wait_for_operators(self, job: RunningJob, old: str) -> None:
         minutes = int(json.loads(job.plan.details)["minutes"])
-        while (row := _staged(await self._nodes.topology())) is not None:
+        while (row := _find_staged(await self._nodes.topology())) is not None:
             left = stamp_ms(row.since) / 1000 + minutes * 60 - self._clock.unix_ms() / 1000
             if left <= 0:
                 return
@@ -219,7 +219,7 @@ class RotateAuthorityKind:
 
 
 class DropAuthorityKind:
-    """Argument: authority, the name of one that signed before."""
+    """The job that stops trusting a former CA. Its argument `authority` is the CA's name."""
 
     name = "authority.drop"
 
@@ -232,9 +232,9 @@ class DropAuthorityKind:
         *,
         force: bool,  # noqa: ARG002 - what is refused would lock nodes out
     ) -> JobPlan:
-        name = _authority(arguments)
+        name = _parse_authority(arguments)
         topology = await self._nodes.topology()
-        if name == authority_name(_cluster(topology).authority_certificate):
+        if name == authority_name(_require_cluster(topology).authority_certificate):
             raise SafetyRefused(
                 "authority.signs",
                 f"CA {name} is active and signs all certificates",
@@ -286,12 +286,12 @@ class DropAuthorityKind:
         job.conclude(f"no node trusts CA {name} any more")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Change nothing: what was dropped stays dropped."""
+        """Does nothing, since a dropped CA stays dropped."""
         del job
 
 
 async def _propose(job: RunningJob, command: SwitchAuthority | DropAuthority) -> None:
-    """Propose a step. A node that came meanwhile is no failure: the step is begun again."""
+    """Proposes the command. Raises Unavailable if the nodes have changed, so that the step is retried."""
     try:
         await job.control(command)
     except Conflict as error:
@@ -300,7 +300,7 @@ async def _propose(job: RunningJob, command: SwitchAuthority | DropAuthority) ->
         raise Unavailable("authority.changing", error.message) from error
 
 
-def _cluster(topology: Topology) -> ClusterRow:
+def _require_cluster(topology: Topology) -> ClusterRow:
     if topology.cluster is None:
         raise Unavailable(
             "cluster.not_initialised", "this node has not loaded the cluster state yet", hint="retry in a few seconds"
@@ -308,17 +308,17 @@ def _cluster(topology: Topology) -> ClusterRow:
     return topology.cluster
 
 
-def _staged(topology: Topology) -> AuthorityRow | None:
+def _find_staged(topology: Topology) -> AuthorityRow | None:
     return next((row for row in topology.authority_rows if row.state is AuthorityState.NEW), None)
 
 
-def _required(name: str | None) -> str:
+def _require_ca(name: str | None) -> str:
     if name is None:
         raise Conflict("authority.gone", "the new CA was dropped during the rotation", hint="start the rotation again")
     return name
 
 
-def _minutes(arguments: Mapping[str, str]) -> int:
+def _parse_minutes(arguments: Mapping[str, str]) -> int:
     unknown = set(arguments) - {"operators_minutes"}
     text = arguments.get("operators_minutes", str(OPERATORS_MINUTES))
     if unknown or not (text.isascii() and text.isdigit()) or int(text) > OPERATORS_MINUTES_MAX:
@@ -328,7 +328,7 @@ def _minutes(arguments: Mapping[str, str]) -> int:
     return int(text)
 
 
-def _authority(arguments: Mapping[str, str]) -> str:
+def _parse_authority(arguments: Mapping[str, str]) -> str:
     if set(arguments) != {"authority"}:
         raise InvalidArgument("job.bad_argument", "expected exactly one argument: authority=NAME")
     return arguments["authority"].strip().lower()

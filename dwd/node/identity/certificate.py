@@ -22,9 +22,9 @@ from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS
 from dwd.runtime.observability.metrics import Audience, gauge
 
 LEAVE_SECONDS_MAX = 3_600.0
-"""How long what runs under the certificate before may go on."""
+"""How long calls that use the previous certificate may continue."""
 LEAVE_EARLY_SECONDS = 2.0
-"""It ends so long before that certificate does, by itself and not by being refused."""
+"""Those calls are closed this long before the old certificate expires, so that no peer has to reject them."""
 
 SECONDS_LEFT = gauge(
     "dwd.node.certificate.left", "Time until this node's certificate expires", "s", needed_by=Audience.ON_CALL
@@ -51,7 +51,7 @@ class TlsClient(Protocol):
 
 
 class NodeCertificate:
-    """The identity in force. Owned by the event loop; `stop` when the node ends."""
+    """The node's current identity. Use it only on the event loop, and call `stop` at shutdown."""
 
     def __init__(
         self, directory: Path, identity: Identity, clock: Clock, server: TlsServer, channels: TlsClient
@@ -60,17 +60,17 @@ class NodeCertificate:
         self.failing = ""
         self._directory = directory
         self._clock = clock
-        self._shown = [server]
+        self._servers = [server]
         self._channels = channels
-        self._unwatch = (SECONDS_LEFT.watch(self._left), AUTHORITY_LEFT.watch(self._authorities_left))
+        self._unwatch = (SECONDS_LEFT.watch(self._left), AUTHORITY_LEFT.watch(self._read_ca_seconds_left))
 
     def stop(self) -> None:
         for unwatch in self._unwatch:
             unwatch()
 
     def also_show(self, shown: TlsServer) -> None:
-        """Has one more listener told of every new certificate."""
-        self._shown.append(shown)
+        """Registers another listener that receives each new certificate."""
+        self._servers.append(shown)
 
     def standing(self) -> CertificateStatus:
         return CertificateStatus(
@@ -81,14 +81,14 @@ class NodeCertificate:
         )
 
     def check(self) -> str:
-        """Tell the health probe why others refuse this node; empty while they do not."""
+        """Returns an error for the health probe if the certificate has expired, or else an empty string."""
         life = identities.certificate_life(self.identity)
         if alarm_of(life, self._clock.unix_ms()) is Alarm.EXPIRED:
             return f"this node's certificate has expired: {self.failing or 'it is being renewed'}"
         return ""
 
     async def show(self, *, certificate: bytes, key: bytes) -> None:
-        """Write a new certificate down, then use it for every new connection. Raises Corrupt, StorageFailed."""
+        """Saves a new certificate, and uses it for all new connections. Raises Corrupt or StorageFailed."""
         present = self.identity
         self.identity = await asyncio.to_thread(
             identities.renew, self._directory, present, certificate=certificate, key=key, clock=self._clock
@@ -96,14 +96,14 @@ class NodeCertificate:
         self._use(identities.certificate_life(present))
 
     async def trust(self, authorities: tuple[bytes, ...]) -> None:
-        """Write down whom this node trusts from now on, then do. Raises Corrupt, StorageFailed."""
+        """Saves and applies the list of trusted CAs. Raises Corrupt or StorageFailed."""
         self.identity = await asyncio.to_thread(identities.trust, self._directory, self.identity, authorities)
         self._use(identities.certificate_life(self.identity))
 
     def _use(self, before: Life) -> None:
         left = before.seconds_left(self._clock.unix_ms()) - LEAVE_EARLY_SECONDS
-        for shown in self._shown:
-            shown.renew(self.identity.credential)
+        for server in self._servers:
+            server.renew(self.identity.credential)
         self._channels.renew(
             self.identity.credential, leave_seconds=max(CLOSE_GRACE_SECONDS, min(left, LEAVE_SECONDS_MAX))
         )
@@ -111,7 +111,7 @@ class NodeCertificate:
     def _left(self) -> float:
         return identities.certificate_life(self.identity).seconds_left(self._clock.unix_ms())
 
-    def _authorities_left(self) -> list[tuple[float, dict[str, str | int]]]:
+    def _read_ca_seconds_left(self) -> list[tuple[float, dict[str, str | int]]]:
         now = self._clock.unix_ms()
         lives = identities.authority_lives(self.identity)
         return [(life.seconds_left(now), {"authority": name}) for name, life in lives.items()]

@@ -23,24 +23,24 @@ class KeyringSync:
     """Call `refresh` when the control group changes. Every holder of the keyring or a view of it gets the new keys."""
 
     def __init__(self, *, identity: Identity, ring: Keyring, keep_at: Path | None, view: ControlView) -> None:
-        """`keep_at` is None in a gateway worker: the daemon writes the ring down."""
+        """`keep_at` is where the keyring is saved. It is None in a gateway worker, since the daemon saves it."""
         self._identity, self._ring, self._keep_at, self._view = identity, ring, keep_at, view
         self._seen = b""
         ring.when_missing(self.refresh)
 
     def refresh(self) -> None:
-        """Take what control has for this node, unless that is older than what it holds. Written down first."""
+        """Saves and then adopts this node's keyring from the control group, unless it is older than the current one."""
         topology = self._view.topology_or_none()
         row = topology.node(self._identity.node_id) if topology is not None else None
         if row is None or row.sealed_keyring == self._seen:
             return
         try:
-            found = decrypt_keyring(self._identity.sealing, row.sealed_keyring)
-            if found.active_version >= self._ring.active_version and not found.has_keys_of(self._ring):
+            latest = decrypt_keyring(self._identity.sealing, row.sealed_keyring)
+            if latest.active_version >= self._ring.active_version and not latest.has_keys_of(self._ring):
                 if self._keep_at is not None:
                     write_private(self._keep_at, row.sealed_keyring)
-                self._ring.adopt(found)
-                _log.info("the cluster's keys were rotated", version=found.active_version, versions=found.versions)
+                self._ring.adopt(latest)
+                _log.info("the cluster's keys were rotated", version=latest.active_version, versions=latest.versions)
         except DwError as error:
             _log.error("cannot load this node's copy of the cluster keys", error=str(error))
             return

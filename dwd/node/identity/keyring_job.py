@@ -1,12 +1,12 @@
-"""Kind "keyring.rotate": the cluster gets a new key, and what was sealed with older ones is sealed with it.
+"""The job "keyring.rotate", which creates a new cluster key and rewraps all other keys with it.
 
-    make the new key      drawn here, sealed to every node, put in control by one command: all nodes or none
+    make the new key      encrypts it for every node, and stores all copies with one atomic command
     wrap keys anew        the authority's, secrets of access keys, keys of buckets and named keys: page by page
     retire the old key    every node's ring without it, once nothing names it
 
 Objects are not touched: their data keys are wrapped by keys of buckets, named keys and customers. A node that is away
-finds its ring in control when it returns. Dying anywhere is harmless: a key that was drawn and not committed is gone,
-boxes change by compare-and-swap, and old keys stay until the last command.
+finds its ring in control when it returns. A crash at any point is safe: an uncommitted key is discarded,
+wrapped keys change by compare-and-swap, and old keys stay until the last command.
 """
 
 from __future__ import annotations
@@ -34,17 +34,17 @@ READ_SECONDS = 10.0
 PAGE = 500
 WAIT_SECONDS = 0.2
 ADOPTED_WITHIN = 100
-"""Waits until this node's own copy of control has brought the new ring; then the step is begun again later."""
+"""How often a step polls for the new keyring to reach this node, before it fails and is retried later."""
 
 
 class Control(Protocol):
-    """What the kind asks of metadata."""
+    """The metadata reads that the job needs."""
 
     async def read(self, query: Query[A], *, deadline: float) -> A: ...
 
 
 class RotateKind:
-    """No arguments."""
+    """The job that rotates the cluster's keyring. It takes no arguments."""
 
     name = "keyring.rotate"
 
@@ -60,10 +60,10 @@ class RotateKind:
         if arguments:
             raise InvalidArgument("job.unknown_argument", f"{self.name} takes no arguments")
         topology = await self._topology()
-        present = _version(topology)
+        present = _get_keyring_version(topology)
         counts = dict.fromkeys(BoxKind, 0)
         for kind in BoxKind:
-            async for page in self._pages(kind):
+            async for page in self._read_pages(kind):
                 counts[kind] += len(page)
         away = [row.name for row in topology.nodes if row.liveness is Liveness.DOWN]
         wrapped = (
@@ -93,15 +93,15 @@ class RotateKind:
             case 2:
                 await self._wrap(job, version)  # what came while the step before ended
                 topology = await self._topology()
-                rings = self._rings(topology, self._ring.retired())
-                await _ask_again_later(job, RetireKeys(version=version, rings=rings))
+                rings = self._encrypt_for_nodes(topology, self._ring.retired())
+                await _propose(job, RetireKeys(version=version, rings=rings))
             case _:
                 raise InvariantViolation(f"{self.name} has no step {job.step}")
 
     async def verify(self, job: RunningJob) -> None:
-        """Make sure that every key opens with the new key alone."""
+        """Ensures that every key can be unwrapped with the new key alone."""
         version = 1 + int(json.loads(job.plan.details)["from"])
-        await self._adopted(job, lambda: self._ring.versions == (version,))
+        await self._wait_for_keyring(job, lambda: self._ring.versions == (version,))
         await self._wrap(job, version)
         await note_rotation(job, self._clock)
         job.conclude(
@@ -109,38 +109,38 @@ class RotateKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leave the old keys in the ring; the next rotation retires them."""
+        """Leaves the old keys in the keyring. The next rotation retires them."""
 
     async def _make(self, job: RunningJob, version: int) -> None:
         topology = await self._topology()
-        present = _version(topology)
+        present = _get_keyring_version(topology)
         if present == version:
             return  # an earlier runner did
         if present != version - 1:
             raise Conflict(
                 "keyring.changed", f"the keyring is already at version {present}", hint="start the rotation again"
             )
-        await self._adopted(job, lambda: self._ring.active_version == present)
-        rings = self._rings(topology, self._ring.rotated())
-        await _ask_again_later(job, RotateKeyring(version=version, rings=rings))
+        await self._wait_for_keyring(job, lambda: self._ring.active_version == present)
+        rings = self._encrypt_for_nodes(topology, self._ring.rotated())
+        await _propose(job, RotateKeyring(version=version, rings=rings))
 
     async def _wrap(self, job: RunningJob, version: int) -> None:
-        await self._adopted(job, lambda: self._ring.active_version == version)
+        await self._wait_for_keyring(job, lambda: self._ring.active_version == version)
         rewrapper, done = Rewrapper(self._ring), 0
         for kind in BoxKind:
-            async for page in self._pages(kind):
+            async for page in self._read_pages(kind):
                 changes = tuple(
-                    BoxChange(kind=kind, name=one.name, old=one.box, new=_again(rewrapper, one))
-                    for one in page
-                    if not rewrapper.is_current(one.box)
+                    BoxChange(kind=kind, name=entry.name, old=entry.box, new=_rewrap(rewrapper, entry))
+                    for entry in page
+                    if not rewrapper.is_current(entry.box)
                 )
                 if changes:
                     await job.control(RewrapBoxes(boxes=changes))
                 done += len(page)
                 await job.report(done=done)
 
-    async def _adopted(self, job: RunningJob, is_so: Callable[[], bool]) -> None:
-        """Wait until this node's copy of control brings the ring. Raises Unavailable when it does not."""
+    async def _wait_for_keyring(self, job: RunningJob, is_so: Callable[[], bool]) -> None:
+        """Waits until this node's keyring satisfies the predicate. Raises Unavailable on timeout."""
         for _ in range(ADOPTED_WITHIN):
             self._ring.refresh()
             if is_so():
@@ -151,7 +151,7 @@ class RotateKind:
     async def _topology(self) -> Topology:
         return await self._meta.read(GetTopology(), deadline=self._clock.monotonic() + READ_SECONDS)
 
-    async def _pages(self, kind: BoxKind) -> AsyncIterator[tuple[SealedBox, ...]]:
+    async def _read_pages(self, kind: BoxKind) -> AsyncIterator[tuple[SealedBox, ...]]:
         after, more = "", True
         while more:
             query = ListBoxes(kind=kind, after=after, limit=PAGE)
@@ -161,12 +161,12 @@ class RotateKind:
                 after = answer.boxes[-1].name
             more = answer.more and bool(answer.boxes)
 
-    def _rings(self, topology: Topology, ring: Keyring) -> tuple[SealedRing, ...]:
+    def _encrypt_for_nodes(self, topology: Topology, ring: Keyring) -> tuple[SealedRing, ...]:
         return tuple(SealedRing(node=row.node, box=encrypt_keyring(ring, row.sealing_key)) for row in topology.nodes)
 
 
-async def _ask_again_later(job: RunningJob, command: RotateKeyring | RetireKeys) -> None:
-    """Propose a step. A node that came or went meanwhile is no failure: the step is begun again."""
+async def _propose(job: RunningJob, command: RotateKeyring | RetireKeys) -> None:
+    """Proposes the command. Raises Unavailable if the nodes have changed, so that the step is retried."""
     try:
         await job.control(command)
     except Conflict as error:
@@ -175,7 +175,7 @@ async def _ask_again_later(job: RunningJob, command: RotateKeyring | RetireKeys)
         raise Unavailable("keyring.changing", error.message) from error
 
 
-def _version(topology: Topology) -> int:
+def _get_keyring_version(topology: Topology) -> int:
     if topology.cluster is None:
         raise Unavailable(
             "cluster.not_initialised", "this node has not loaded the cluster state yet", hint="retry in a few seconds"
@@ -183,17 +183,17 @@ def _version(topology: Topology) -> int:
     return topology.cluster.keyring_version
 
 
-def _again(rewrapper: Rewrapper, one: SealedBox) -> bytes:
-    match one.kind:
+def _rewrap(rewrapper: Rewrapper, entry: SealedBox) -> bytes:
+    match entry.kind:
         case BoxKind.AUTHORITY:
-            return rewrapper.authority_key(one.box)
+            return rewrapper.authority_key(entry.box)
         case BoxKind.ACCESS_KEY:
-            return rewrapper.access_key(one.name, one.box)
+            return rewrapper.access_key(entry.name, entry.box)
         case BoxKind.BUCKET:
-            return rewrapper.bucket_key(one.name, one.box)
+            return rewrapper.bucket_key(entry.name, entry.box)
         case BoxKind.NAMED_KEY:
-            return rewrapper.named_key(one.name, one.box)
+            return rewrapper.named_key(entry.name, entry.box)
         case BoxKind.REMOTE:
-            return rewrapper.remote_keys(one.name, one.box)
+            return rewrapper.remote_keys(entry.name, entry.box)
         case BoxKind.RECORD:
-            return rewrapper.record_secret(one.name, one.box)
+            return rewrapper.record_secret(entry.name, entry.box)

@@ -1,8 +1,8 @@
-"""`dwd operator-issue NAME`: the way back for an operator whose certificate ran out or was lost.
+"""Implements `dwd operator-issue`, which replaces an operator's expired or lost certificate.
 
-Whoever may read the node's private key may do everything the node may; so the running daemon answers its own node.
-It signs and commits, and says so in its log and in the operator's row. The operator's key is made here, or is the one
-that lies in the directory already: then nothing but the certificate changes.
+The command authenticates to the local daemon with the node's private key, which already grants all the node's rights.
+The daemon signs the certificate, and records that in its log and in the operator's row. An existing operator key in the
+directory is reused. Otherwise a new one is generated.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from dwd.runtime.private_files import write_private
 
 @frozen
 class IssuedDirectory:
-    """What was written where."""
+    """The operator directory that was written, and the certificate that was issued."""
 
     directory: Path
     admitted: OperatorGrant
 
 
 async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: Clock) -> IssuedDirectory:
-    """Write a context for dwctl into `out`. `role` empty: the one the operator has.
+    """Writes a dwctl context into `out`. An empty `role` keeps the operator's current one.
 
-    Raises NotFound (no node here), Unavailable (the daemon does not run, or has no quorum), InvalidArgument,
-    SafetyRefused (the last admin would be one no more).
+    Raises NotFound (no node here), Unavailable (the daemon is stopped or has no quorum), InvalidArgument, or
+    SafetyRefused (the last admin would be demoted).
     """
     identity = identities.load(paths_of(settings).identity, clock=clock)
     key_file = out / "operator.key"
@@ -45,8 +45,8 @@ async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: C
         key = read_keys(key_file)
         request = request_for(key)
     else:
-        made = request_certificate()
-        key, request = made.key, made.request
+        csr = request_certificate()
+        key, request = csr.key, csr.request
     try:
         admitted = await ask_for_operator(
             identity.credential, identity.node_id, str(settings.advertise), name=name, role=role, request=request
@@ -79,7 +79,7 @@ def _own_addresses(settings: Settings) -> dict[str, str]:
 
 
 def _is_context(path: Path) -> bool:
-    """Whether a context is there, which may know more than is written here: it stays."""
+    """Returns whether the file already holds a context. That is kept, since it may contain more details."""
     try:
         return "operator" in json.loads(read_text(path))
     except (OSError, ValueError, TypeError, DwError):

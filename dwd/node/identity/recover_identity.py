@@ -1,4 +1,4 @@
-"""`dwd recover-identity`: a certificate for a day, when those of the whole cluster have run out.
+"""Implements `dwd recover-identity`, which issues a one-day certificate after all nodes' certificates expired.
 
 No group can start then, so nobody can be asked to sign. But this node has all that it takes: its own database of
 control holds the authority's key, sealed with the cluster's keys, and its sealing key opens those. What is made here
@@ -46,15 +46,15 @@ from dwd.runtime.files import Files
 
 LASTS = timedelta(days=1)
 BEHIND = timedelta(minutes=10)
-"""So much earlier than the last change of control the clock may be: clocks of a cluster differ."""
+"""How far the clock may be behind the control group's last change, to allow for clock skew."""
 SILENT_MAX = timedelta(days=400)
-"""After a longer silence the operator has to say that the clock is right."""
+"""After a longer downtime, the operator must confirm that the clock is right."""
 NO_COPY = "use another node that has been a member of the cluster for some time"
 
 
 @frozen
 class RecoveredIdentity:
-    """What was done. `checked` says, a sentence each, what the clock was compared with."""
+    """The result of a recovery. `checked` describes the times that the clock was compared with."""
 
     identity: Identity
     recovery: Recovery
@@ -63,7 +63,7 @@ class RecoveredIdentity:
 
 @frozen
 class StoppedControl:
-    """`stamp` is of the last change that this node applied."""
+    """The control state of a stopped node. `stamp` is the time of the last change that it applied."""
 
     topology: Topology
     stamp: Stamp
@@ -72,7 +72,7 @@ class StoppedControl:
 def recover_identity(
     settings: Settings, *, clock: Clock, files: Files, clock_is_right: bool = False
 ) -> RecoveredIdentity:
-    """Give this node a certificate for a day, under the conditions above.
+    """Issues a one-day certificate for this node, subject to the module's invariants.
 
     Raises NotFound (no node, no data here), Conflict (the daemon runs, the certificate is valid), SafetyRefused (the
     node was removed, the clock looks wrong), Corrupt, VersionRefused, StorageFailed.
@@ -89,15 +89,16 @@ def recover_identity(
         stopped = read_stopped(paths, files, identity.cluster_id)
         _require_member(stopped.topology, identity, paths)
         checked = _require_expired(identity, stopped, clock, clock_is_right=clock_is_right)
-        authority = _authority(identity, stopped.topology, files, paths)
+        authority = _load_authority(identity, stopped.topology, files, paths)
         return _sign(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
     finally:
         claim.release()
 
 
 def read_stopped(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:
-    """Read this node's copy of control while its daemon is stopped. Raises NotFound (no copy here), Corrupt (damaged,
-    or not to be trusted), VersionRefused, StorageFailed.
+    """Reads the local control group replica while the daemon is stopped.
+
+    Raises NotFound (no replica), Corrupt (damaged or quarantined), VersionRefused or StorageFailed.
     """
     generations = Generations(paths.groups / f"group-{hex_id(CONTROL_GROUP)}", files)
     live = generations.live()
@@ -135,24 +136,25 @@ def _require_member(topology: Topology, identity: Identity, paths: Paths) -> Non
 def _require_expired(
     identity: Identity, stopped: StoppedControl, clock: Clock, *, clock_is_right: bool
 ) -> tuple[str, ...]:
-    """Return what the clock was compared with. Raises Conflict when the certificate is valid, SafetyRefused when the
-    clock looks wrong.
+    """Checks that the certificate has really expired, and describes the times that were compared.
+
+    Raises Conflict if it is still valid, and SafetyRefused if the clock looks wrong.
     """
     certificate = load_certificate(identity.credential.certificate)
     now = datetime.fromtimestamp(clock.unix_ms() / 1000, UTC)
     begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     last = datetime.fromtimestamp(stamp_ms(stopped.stamp) / 1000, UTC)
     checked = (
-        f"the clock shows {_readable(now)}",
-        f"this node's certificate was valid from {_readable(begins)} to {_readable(ends)}",
-        f"its replica of the control group was last changed at {_readable(last)}",
+        f"the clock shows {_format_time(now)}",
+        f"this node's certificate was valid from {_format_time(begins)} to {_format_time(ends)}",
+        f"its replica of the control group was last changed at {_format_time(last)}",
     )
     if not EARLIEST <= now < LATEST or now < last - BEHIND or now < begins:
         raise _wrong_clock("is not set, or is behind this node's last recorded time", checked)
     if now < ends:
         raise Conflict(
             "recover.still_valid",
-            f"this node's certificate is valid until {_readable(ends)}: nothing to recover",
+            f"this node's certificate is valid until {_format_time(ends)}: nothing to recover",
             hint="start the daemon; it renews the certificate automatically",
         )
     if now > max(last, ends) + SILENT_MAX and not clock_is_right:
@@ -168,13 +170,13 @@ def _wrong_clock(what: str, checked: tuple[str, ...]) -> SafetyRefused:
     )
 
 
-def _authority(identity: Identity, topology: Topology, files: Files, paths: Paths) -> Authority:
-    """Open the authority with the ring beside the identity, or the one that control has for this node."""
+def _load_authority(identity: Identity, topology: Topology, files: Files, paths: Paths) -> Authority:
+    """Decrypts the CA key with the keyring in identity_dir, or else with this node's keyring in the control group."""
     cluster, row = topology.cluster, topology.node(identity.node_id)
     if cluster is None or row is None:
         raise NotFound("recover.no_cluster", "the local replica of the control group has no cluster state yet")
     boxes = ([files.read(paths.keyring)] if files.exists(paths.keyring) else []) + [row.sealed_keyring]
-    trouble: DwError | None = None
+    last_error: DwError | None = None
     for box in boxes:
         try:
             return decrypt_authority(
@@ -184,8 +186,8 @@ def _authority(identity: Identity, topology: Topology, files: Files, paths: Path
                 sealed_key=cluster.sealed_authority_key,
             )
         except DwError as error:
-            trouble = error
-    reason = trouble.message if trouble is not None else ""
+            last_error = error
+    reason = last_error.message if last_error is not None else ""
     raise Corrupt("recover.no_authority", f"cannot decrypt the CA key on this node: {reason}", hint=NO_COPY)
 
 
@@ -201,9 +203,9 @@ def _sign(
 ) -> RecoveredIdentity:
     before, row = load_certificate(identity.credential.certificate), topology.node(identity.node_id)
     host = row.addresses.grpc.rpartition(":")[0].strip("[]") if row is not None else ""
-    made = request_certificate()
+    csr = request_certificate()
     signed = authority.sign_node(
-        made.request,
+        csr.request,
         identity.node_id,
         clock=clock,
         names=(host,) if host else (),
@@ -213,7 +215,7 @@ def _sign(
     certificate = load_certificate(signed)
     recovery = Recovery(
         unix_ms=clock.unix_ms(),
-        user=_user(),
+        user=_get_user_name(),
         expired_unix_ms=int(before.not_valid_after_utc.timestamp() * 1000),
         until_unix_ms=int(certificate.not_valid_after_utc.timestamp() * 1000),
         authority=authority_name(authority.certificate),
@@ -221,20 +223,20 @@ def _sign(
         clock_trusted=clock_is_right,
     )
     record(files, paths, recovery)
-    present = [certificate_pem(one) for one in authorities_of(identity.credential.authority)]
+    present = [certificate_pem(ca) for ca in authorities_of(identity.credential.authority)]
     trusting = identities.trust(paths.identity, identity, (*topology.authorities(), *present))
-    renewed = identities.renew(paths.identity, trusting, certificate=signed, key=made.key, clock=clock)
+    renewed = identities.renew(paths.identity, trusting, certificate=signed, key=csr.key, clock=clock)
     return RecoveredIdentity(identity=renewed, recovery=recovery, checked=checked)
 
 
-def _user() -> str:
-    """Return who asked: behind sudo the person, not root."""
-    asked = os.environ.get("SUDO_USER", "")
+def _get_user_name() -> str:
+    """Returns the name of the user who ran the command, or who called sudo."""
+    sudo_user = os.environ.get("SUDO_USER", "")
     try:
-        return asked or getpass.getuser()
+        return sudo_user or getpass.getuser()
     except (KeyError, OSError):
         return f"user {os.getuid()}"
 
 
-def _readable(moment: datetime) -> str:
+def _format_time(moment: datetime) -> str:
     return f"{moment:%Y-%m-%d %H:%M:%S} UTC"

@@ -1,4 +1,4 @@
-"""What `dwd recover-identity` did on this node: kept beside the identity, told by the daemon when it starts.
+"""Records the runs of `dwd recover-identity` in identity_dir. The daemon logs them when it starts.
 
 recovered.json   a list, oldest first: when, by whom, which certificate took the place of which
 """
@@ -28,7 +28,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Recovery:
-    """`serial` is of the certificate that was made, in hex; times are Unix milliseconds."""
+    """One recovery. `serial` is the new certificate's serial number in hex."""
 
     unix_ms: int
     user: str
@@ -37,37 +37,37 @@ class Recovery:
     authority: str
     serial: str
     clock_trusted: bool
-    """Whoever ran it said that the clock is right."""
+    """Whether the operator confirmed that the clock is right."""
 
 
 def recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
-    """Read the recoveries, the oldest first. It is a record, not a rule: one that cannot be read is none."""
+    """Returns the recorded recoveries, oldest first. An unreadable file is logged and counts as empty."""
     if not files.exists(paths.recovered):
         return ()
     names = {field.name for field in fields(Recovery)}
     try:
-        found = json.loads(files.read(paths.recovered))
-        return tuple(Recovery(**{name: one[name] for name in names}) for one in found)
+        entries = json.loads(files.read(paths.recovered))
+        return tuple(Recovery(**{name: entry[name] for name in names}) for entry in entries)
     except (ValueError, KeyError, TypeError, DwError):
         _log.error("cannot read the record of identity recoveries", path=str(paths.recovered))
         return ()
 
 
 def record(files: Files, paths: Paths, recovery: Recovery) -> None:
-    """Write a recovery down, durably. Raises StorageFailed."""
-    kept = (*recoveries(files, paths), recovery)[-KEPT_MAX:]
-    write_private(paths.recovered, json.dumps([asdict(one) for one in kept], indent=2).encode() + b"\n")
+    """Appends a recovery to the record durably. Raises StorageFailed."""
+    recent = (*recoveries(files, paths), recovery)[-KEPT_MAX:]
+    write_private(paths.recovered, json.dumps([asdict(entry) for entry in recent], indent=2).encode() + b"\n")
 
 
 def tell(files: Files, paths: Paths) -> None:
-    """Say in the daemon's log what was done while it did not run."""
-    for one in recoveries(files, paths):
-        _log.warning("this node's certificate was recovered", **asdict(one))
+    """Logs a warning for each recorded recovery."""
+    for recovery in recoveries(files, paths):
+        _log.warning("this node's certificate was recovered", **asdict(recovery))
 
 
 def audit(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -> None:
-    """Tell the audit trail when the daemon starts with a recovered certificate. It does so at each such start."""
-    if (recovery := _recovery_of(files, paths, credential)) is not None:
+    """Records an audit event each time the daemon starts with a recovered certificate."""
+    if (recovery := _find_recovery(files, paths, credential)) is not None:
         trail.note(
             AuditEvent(
                 at_ms=recovery.unix_ms,
@@ -82,12 +82,12 @@ def audit(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -
 
 
 def recovered_since(files: Files, paths: Paths, credential: Credential) -> datetime | None:
-    """Return when the node's certificate begins, if it is one that a recovery made; None of any other."""
-    if _recovery_of(files, paths, credential) is None:
+    """Returns the start of the certificate's validity if a recovery issued it, or else None."""
+    if _find_recovery(files, paths, credential) is None:
         return None
     return load_certificate(credential.certificate).not_valid_before_utc
 
 
-def _recovery_of(files: Files, paths: Paths, credential: Credential) -> Recovery | None:
+def _find_recovery(files: Files, paths: Paths, credential: Credential) -> Recovery | None:
     serial = f"{load_certificate(credential.certificate).serial_number:x}"
-    return next((one for one in recoveries(files, paths) if one.serial == serial), None)
+    return next((recovery for recovery in recoveries(files, paths) if recovery.serial == serial), None)

@@ -39,7 +39,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS_MAX = 60.0
 LOOKS_PER_LIFE = 12
 RECOVERED_SECONDS_MIN = 6 * 3_600.0
-"""So long before its end a recovered certificate is renewed although the cluster has not been met."""
+"""A recovered certificate is renewed this long before it expires, even if the cluster has not been reached."""
 
 RENEWALS = counter(
     "dwd.node.certificate.renewals",
@@ -52,7 +52,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class CertificateWorker:
-    """Trusts whom control says and renews the certificate in time."""
+    """The worker that renews the node's certificate, and syncs its trusted CAs with the control group."""
 
     name = "node.certificate"
 
@@ -69,8 +69,9 @@ class CertificateWorker:
         names: tuple[str, ...],
         recovered_since: Callable[[Credential], datetime | None],
     ) -> None:
-        """Renew the certificate `own`. `lasting` and `names` are of the certificates it makes; `recovered_since` says
-        of a certificate that `dwd recover-identity` made when it begins.
+        """`lasting` and `names` are the lifetime and host names of new certificates.
+
+        `recovered_since` returns the start of a certificate's validity if `dwd recover-identity` issued it.
         """
         self._own = own
         self._ring = ring
@@ -81,7 +82,7 @@ class CertificateWorker:
         self._lasting = lasting
         self._names = names
         self._recovered_since = recovered_since
-        self._told = Alarm.NONE
+        self._logged_alarm = Alarm.NONE
         self.idle_seconds = min(LOOK_SECONDS_MAX, lasting.total_seconds() / LOOKS_PER_LIFE)
 
     async def work(self) -> Progress:
@@ -94,7 +95,7 @@ class CertificateWorker:
                 return Progress.THROTTLED
             await self._trust(topology)
             if self._is_due(topology.cluster.authority_certificate):
-                if self._is_too_early_to_tell():
+                if self._should_delay():
                     return Progress.THROTTLED
                 await self._renew(topology.cluster)
         except DwError as error:
@@ -102,12 +103,12 @@ class CertificateWorker:
             RENEWALS.add(1, outcome="failed")
             raise
         finally:
-            self._tell()
+            self._log_alarm()
         self._own.failing = ""
         return Progress.IDLE
 
     def _is_superseded(self, authority: bytes) -> bool:
-        """Whether only a stale copy of control names this authority, which is older than this node's issuer.
+        """Returns whether this CA is older than the node's issuer, and the local control state is stale.
 
         A node with an empty data directory replays past rotations. If it signed with a dropped authority, no peer would
         accept it again.
@@ -117,20 +118,20 @@ class CertificateWorker:
         return life_of(load_certificate(authority)).begins_unix_ms < issued and not self._is_fresh()
 
     async def _trust(self, topology: Topology) -> None:
-        """Add what control names; leave out what it does not, once that is certain and nothing of it is in use."""
+        """Trusts the CAs that the control group lists. Drops others once that list is fresh, except the issuer."""
         present = self._own.identity.credential.authority
-        wanted = [one for one in topology.authorities() if not self._is_superseded(one)]
-        named = {authority_name(one) for one in wanted}
+        wanted = [ca for ca in topology.authorities() if not self._is_superseded(ca)]
+        named = {authority_name(ca) for ca in wanted}
         issuer = identities.issuer_name(self._own.identity)
-        kept = [
-            certificate_pem(one)
-            for one in authorities_of(present)
-            if (name := authority_name(one)) not in named and (name == issuer or not self._is_fresh())
+        retained = [
+            certificate_pem(ca)
+            for ca in authorities_of(present)
+            if (name := authority_name(ca)) not in named and (name == issuer or not self._is_fresh())
         ]
-        bundle = bundle_of((*wanted, *kept))
+        bundle = bundle_of((*wanted, *retained))
         if bundle == present:
             return
-        await self._own.trust((*wanted, *kept))
+        await self._own.trust((*wanted, *retained))
         _log.info("trusted CAs updated", authorities=sorted(identities.authority_lives(self._own.identity)))
 
     def _is_due(self, signer: bytes) -> bool:
@@ -139,10 +140,11 @@ class CertificateWorker:
         life = standing.authorities[name]
         return standing.issuer != name or is_due(standing.life, life, self._lasting, self._clock.unix_ms())
 
-    def _is_too_early_to_tell(self) -> bool:
-        """Whether to wait before renewing. A wrong clock would make a certificate that nobody accepts: the others' are
-        heard first, while there is time; after a recovery the cluster is met first. Raises Unavailable when this node's
-        is known to be wrong.
+    def _should_delay(self) -> bool:
+        """Returns whether to delay the renewal, because a wrong clock would produce an unusable certificate.
+
+        While there is time, the node first compares clocks with its peers. After a recovery, it first reaches the
+        cluster. Raises Unavailable if its clock is known to be wrong.
         """
         status = self._clock_status()
         if status.off:
@@ -152,7 +154,7 @@ class CertificateWorker:
                 hint="correct this machine's clock; see `dwctl cluster status`",
             )
         life = self._own.standing().life
-        if self._since() is not None:
+        if self._find_backdate() is not None:
             return not self._is_fresh() and life.seconds_left(self._clock.unix_ms()) > RECOVERED_SECONDS_MIN
         calm = alarm_of(life, self._clock.unix_ms()) is Alarm.NONE
         return calm and status.voters > 1 and status.offset_seconds is None
@@ -164,16 +166,16 @@ class CertificateWorker:
             certificate=cluster.authority_certificate,
             sealed_key=cluster.sealed_authority_key,
         )
-        made = request_certificate()
+        csr = request_certificate()
         certificate = authority.sign_node(
-            made.request,
+            csr.request,
             self._own.identity.node_id,
             clock=self._clock,
             names=self._names,
             lasting=self._lasting,
-            since=self._since(),
+            since=self._find_backdate(),
         )
-        await self._own.show(certificate=certificate, key=made.key)
+        await self._own.show(certificate=certificate, key=csr.key)
         RENEWALS.add(1, outcome="renewed")
         life = identities.certificate_life(self._own.identity)
         _log.info(
@@ -182,28 +184,29 @@ class CertificateWorker:
             authority=authority_name(cluster.authority_certificate),
         )
 
-    def _since(self) -> datetime | None:
-        """Return when the next certificate begins. What follows a recovered one begins with it: clocks of those who
-        look at it may not be set yet.
+    def _find_backdate(self) -> datetime | None:
+        """Returns the start time for the successor of a recovered certificate, or else None.
+
+        The successor is backdated to the same start, because the peers' clocks may not be set yet.
         """
         return self._recovered_since(self._own.identity.credential)
 
-    def _tell(self) -> None:
-        """Say in the log that the end comes nearer, once a stage."""
+    def _log_alarm(self) -> None:
+        """Logs an error once for each alarm level that the approaching expiry reaches."""
         life = identities.certificate_life(self._own.identity)
         now = self._clock.unix_ms()
         alarm = alarm_of(life, now)
-        if alarm > self._told:
+        if alarm > self._logged_alarm:
             _log.error(
                 "cannot renew this node's certificate",
                 left=time_left(life.seconds_left(now)),
                 reason=self._own.failing,
             )
-        self._told = alarm
+        self._logged_alarm = alarm
 
 
 def certificate_worker(node_context: NodeContext, network: Network, metadata: Metadata) -> CertificateWorker:
-    """Make the worker that renews this node's certificate."""
+    """Builds the worker that renews this node's certificate."""
     view = metadata.client.view
 
     def is_fresh() -> bool:

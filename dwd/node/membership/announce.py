@@ -1,4 +1,4 @@
-"""Workers that keep control true of what is here: this node's addresses and devices, and the layout over all devices.
+"""Keeps the control group's record of this node's addresses and devices up to date.
 
 A layout follows the devices that are members: the leader of control plans and applies a new one, by compare-and-swap,
 when a device comes or is given up. Devices that are merely down stay in it: what they miss goes to others as hand-offs.
@@ -46,7 +46,7 @@ class LocalDevice:
     """Why nothing can be written, while it can be read."""
     zone: str = ""
     rack: str = ""
-    """Where they are not the node's."""
+    """`zone` and `rack` are set only if they differ from the node's."""
 
     @property
     def state(self) -> DeviceState:
@@ -56,7 +56,7 @@ class LocalDevice:
 
 
 class AnnounceWorker:
-    """Tells control where this node listens, what devices it has, and what versions of commands it knows."""
+    """The worker that reports this node's addresses, devices and supported version to the control group."""
 
     name = "node.announce"
     idle_seconds = IDLE_SECONDS
@@ -73,7 +73,7 @@ class AnnounceWorker:
         devices: Callable[[], tuple[LocalDevice, ...]],
         believe: Callable[[DeviceId], None],
     ) -> None:
-        """Announce the devices of `node`. `believe` is told of a suspect device once control knows."""
+        """`believe` is called for a suspect device once the control group has been told about it."""
         self._node = node
         self._meta = meta
         self._clock = clock
@@ -88,25 +88,27 @@ class AnnounceWorker:
         if row is None:
             return Progress.IDLE
         deadline = self._clock.monotonic() + PROPOSE_SECONDS
-        said = (row.addresses, row.domain, row.version_newest)
-        if said != (self._addresses, self._domain, NEWEST):
+        recorded = (row.addresses, row.domain, row.version_newest)
+        if recorded != (self._addresses, self._domain, NEWEST):
             command = UpdateNode(node=self._node, addresses=self._addresses, domain=self._domain, version_newest=NEWEST)
             await self._meta.control(command, deadline=deadline)
-        here = self._devices()
-        for device in here:
+        local = self._devices()
+        for device in local:
             await self._announce(device, topology.device(device.device), deadline)
             for lost in device.given_up:
                 before = topology.device(lost)
                 if before is not None and before.node == self._node and before.state not in FINAL_STATES:
                     gone = SetDeviceState(device=lost, state=DeviceState.LOST, reason="its disk was replaced")
                     await self._meta.control(gone, deadline=deadline)
-        await self._miss(topology, {known for device in here for known in (device.device, *device.given_up)}, deadline)
+        await self._fail_unlisted(
+            topology, {known for device in local for known in (device.device, *device.given_up)}, deadline
+        )
         return Progress.IDLE
 
     async def _announce(self, device: LocalDevice, row: DeviceRow | None, deadline: float) -> None:
         if (device.failed and row is None) or (row is not None and row.node != self._node):
             return
-        if row is None or (not device.failed and _facts_of_row(row) != _facts(device)):
+        if row is None or (not device.failed and _get_row_placement(row) != _get_placement(device)):
             command = AddDevice(
                 device=device.device,
                 node=self._node,
@@ -121,8 +123,8 @@ class AnnounceWorker:
         if device.suspect and not device.failed:
             self._believe(device.device)
 
-    async def _miss(self, topology: ControlState, known: set[DeviceId], deadline: float) -> None:
-        """Tell control that the settings name some devices no more, which it believes here."""
+    async def _fail_unlisted(self, topology: ControlState, known: set[DeviceId], deadline: float) -> None:
+        """Marks this node's registered devices as failed if the settings no longer list them."""
         for row in topology.devices:
             if (
                 row.node == self._node
@@ -133,7 +135,7 @@ class AnnounceWorker:
                 await self._meta.control(gone, deadline=deadline)
 
     async def _report(self, device: LocalDevice, row: DeviceRow, deadline: float) -> None:
-        """Tell control what the device can do; that it is draining is not for its node to say."""
+        """Reports the device's health to the control group. It does not decide whether the device is draining."""
         known = DeviceState.ACTIVE if row.state is DeviceState.DRAINING else row.state
         if device.suspect and not device.failed and known is device.state:
             # Out and in again: whoever leads the shards sees the change and recounts what the device holds.
@@ -145,17 +147,15 @@ class AnnounceWorker:
             await self._meta.control(change, deadline=deadline)
 
 
-def _facts(device: LocalDevice) -> tuple[int, str, str]:
-    """Return what the settings say of the device. Capacity is told along, but a file system that grew moves no data by
-    itself.
-    """
+def _get_placement(device: LocalDevice) -> tuple[int, str, str]:
+    """Returns the device's placement settings. Capacity is left out, so that growth alone moves no data."""
     return device.weight, device.zone, device.rack
 
 
-def _facts_of_row(row: DeviceRow) -> tuple[int, str, str]:
+def _get_row_placement(row: DeviceRow) -> tuple[int, str, str]:
     return row.weight, row.zone, row.rack
 
 
 def weight_of(capacity_bytes: int, share: float) -> int:
-    """Return a device's weight: GiB of capacity times the share that the settings give it."""
+    """Returns a device's weight: GiB of capacity times the share that the settings give it."""
     return max(1, round(capacity_bytes / GIB * share)) if share > 0 else 0

@@ -1,5 +1,7 @@
-"""Where nodes are and who may call: answered from this node's copy of control, and before there is one, from what the
-join reply said (kept in peers.json). A newer address that a node told itself comes first (dwd.net.discovery).
+"""Resolves node addresses and authorizes callers, from the local control state.
+
+Until that exists, it uses the join reply, which is saved in peers.json. A newer address that a node announced itself
+takes precedence (`dwd.net.discovery`).
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ class Membership:
         self._require_fresh: Callable[[], None] = _no_copy_yet
 
     def update(self, topology: Topology) -> frozenset[NodeId]:
-        """Take over addresses and members; the nodes that are no longer members."""
+        """Adopts the topology's members and addresses. Returns the nodes that are no longer members."""
         if topology.cluster is None or topology.node(self._own) is None:
             return frozenset()
         members = frozenset(row.node for row in topology.nodes)
@@ -49,52 +51,53 @@ class Membership:
         return gone
 
     def go_by(self, require_fresh: Callable[[], None]) -> None:
-        """Admit what operators ask, from now on, only by a copy for which `require_fresh` does not raise."""
+        """Sets the check that refuses operator requests while the local control state is stale."""
         self._require_fresh = require_fresh
 
     def introduce(self, addresses: Mapping[NodeId, str]) -> bool:
-        """Whether there was something to learn. Once this node has its own copy of control, only that counts."""
-        if self._members is not None or all(self._addresses.get(node) == at for node, at in addresses.items()):
+        """Adds addresses, and returns whether any was new. Ignores them once this node has the control state."""
+        if self._members is not None or all(self._addresses.get(node) == host for node, host in addresses.items()):
             return False
         self._addresses = {**self._addresses, **addresses}
         self._hints.follow(self._addresses)
         return True
 
     def committed(self) -> Mapping[NodeId, str]:
-        """Return what control says, or before there is control what is remembered of it."""
+        """Returns the addresses from the control group, or the cached ones until its state is available."""
         return self._addresses
 
     def addresses(self) -> Mapping[NodeId, str]:
-        """Return where to call each node."""
-        return {node: self._hints.address(node) or at for node, at in self._addresses.items()}
+        """Returns the best known address of each node."""
+        return {node: self._hints.address(node) or committed for node, committed in self._addresses.items()}
 
     def address(self, node_id: NodeId) -> str:
-        """Return where to call a node. Raises NotFound node.unknown."""
-        found = self._hints.address(node_id)
-        if found is None:
+        """Returns the node's address. Raises NotFound node.unknown."""
+        address = self._hints.address(node_id)
+        if address is None:
             raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
-        return found
+        return address
 
     def name_of(self, node_id: NodeId) -> str:
-        """Return the node's id where its name is not known here."""
+        """Returns the node's name, or its id if the name is unknown."""
         return self._names.get(node_id) or hex_id(node_id)
 
     def admit_operators(self, answer: OperatorsAnswer) -> bool:
-        """Take over who is an operator; whether something changed. A control of a version without operators knows
-        none: then every operator's certificate is an admin's.
+        """Adopts the list of operators, and returns whether it changed.
+
+        If the control group's version predates operators, every operator certificate has the admin role.
         """
-        found = {row.name: row for row in answer.operators} if answer.known else None
-        changed = found != self._operators
-        self._operators = found
+        operators = {row.name: row for row in answer.operators} if answer.known else None
+        changed = operators != self._operators
+        self._operators = operators
         return changed
 
     def operators_in_force(self) -> tuple[OperatorRow, ...]:
-        """Returns the operators in force by the newest rows known here."""
+        """Returns the enabled operators, according to the local control state."""
         rows = (self._operators or {}).values()
         return tuple(row for row in rows if row.standing is Standing.ENABLED)
 
     def role_of(self, peer: Peer) -> Role:
-        """Return what an operator may do, by the newest rows known here. Raises PermissionDenied."""
+        """Returns the operator's role, according to the local control state. Raises PermissionDenied."""
         if self._operators is None:
             return Role.ADMIN
         row = self._operators.get(peer.name)
@@ -111,13 +114,13 @@ class Membership:
         return row.role
 
     def check(self, peer: Peer, method: str) -> None:
-        """Refuse who may not call the method, by `dwd.api.plugins.access`. Raises PermissionDenied, and Unavailable
-        meta.control_stale for what operators may not do by a copy of control that is too old.
+        """Authorizes a call by the rules in `dwd.api.plugins.access`.
 
-        Nodes are admitted by the newest members known here, however old: by way of them a copy becomes fresh again.
+        Raises PermissionDenied, or Unavailable meta.control_stale if an operator's call needs fresher control state.
 
-        Before this node has a copy of control (it has just joined, or lost its disk) every node with a certificate of
-        the cluster is let in: control comes from one of them.
+        Nodes are admitted even by a stale member list, because their calls are what refreshes it. A node without
+        control state, after a join or a disk loss, admits every node with a cluster certificate. It gets the state from
+        one of them.
         """
         access = METHODS.get(method, NOT_LISTED)
         match peer.kind:
@@ -144,4 +147,4 @@ class Membership:
 
 
 def _no_copy_yet() -> None:
-    """Let everything pass: before this node has opened its metadata nothing is served."""
+    """Allows everything, since nothing is served before this node has opened its metadata."""

@@ -1,4 +1,4 @@
-"""What becomes of a node that was removed from its cluster: it notices, says so, and does not run again.
+"""Detects that this node was removed from its cluster, and keeps it from running again.
 
 Others refuse its certificate from the moment they know of the removal, so it may never hear of it through its own
 copy of control. A node that hears of nobody asks the ones it knows; who knows better answers `node.removed`. Then it
@@ -27,14 +27,14 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 FORMAT = 1
 REMOVED = "node.removed"
 SILENCE_SECONDS = 3.0
-"""After which a node that hears nobody asks why."""
+"""After this long without contact to any peer, a node asks whether it was removed."""
 ASK_SECONDS = 2.0
 ASKED_MAX = 3
-"""Of the nodes it knows, a round; the next round asks the next ones."""
+"""The number of peers asked per round. The next round asks the following ones."""
 
 
 class RemovalWorker:
-    """Worker "node.removal". `ask` is any small call of another node; `on_removed` ends this one."""
+    """The worker that detects removal. `ask` makes any cheap call to a peer, and `on_removed` stops this node."""
 
     name = "node.removal"
     idle_seconds = 2.0
@@ -81,7 +81,7 @@ class RemovalWorker:
 
 
 def refuse_removed(node: NodeId) -> PermissionDenied:
-    """Return what a removed node is answered, whatever it asks."""
+    """Builds the error that a removed node receives for every call."""
     return PermissionDenied(
         REMOVED,
         f"node {hex_id(node)} was removed from the cluster",
@@ -90,7 +90,7 @@ def refuse_removed(node: NodeId) -> PermissionDenied:
 
 
 def write_removed(files: Files, paths: Paths, identity: Identity, told_by: NodeId, clock: Clock) -> SafetyRefused:
-    """Record that this node was removed, and return the error to end with. Durable when this returns."""
+    """Durably records that this node was removed, and returns the error to exit with."""
     content = {
         "format": FORMAT,
         "cluster_id": identity.cluster_id,
@@ -103,14 +103,12 @@ def write_removed(files: Files, paths: Paths, identity: Identity, told_by: NodeI
 
 
 def require_not_removed(files: Files, paths: Paths, identity: Identity) -> None:
-    """Refuse to go on as a node that was removed: raises SafetyRefused. A record of another identity, or one that
-    cannot be read, says nothing of this one.
-    """
+    """Raises SafetyRefused if this node was removed. Ignores a malformed record, or one of another identity."""
     if not files.exists(paths.removed):
         return
     try:
-        found = json.loads(files.read(paths.removed))
-        is_own = (found["cluster_id"], found["node_id"]) == (identity.cluster_id, hex_id(identity.node_id))
+        record = json.loads(files.read(paths.removed))
+        is_own = (record["cluster_id"], record["node_id"]) == (identity.cluster_id, hex_id(identity.node_id))
     except (ValueError, KeyError, TypeError):
         return
     if is_own:

@@ -1,1 +1,1 @@
-"""Keeps a copy of the metadata that no other node has on this node's devices, and restores it."""
+"""Copies metadata that no other node has onto this node's devices, and restores it from there."""

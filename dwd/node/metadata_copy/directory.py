@@ -56,7 +56,7 @@ Send = Callable[[Request], Awaitable[Reply]]
 
 
 class CopyDirectory:
-    """May use half of the device's reserve, so that the copy continues when clients have filled the disk."""
+    """The metadata copy on one device. It may use half of the reserve, so that it works on a full disk."""
 
     def __init__(
         self, files: Files, device: Path, cluster: ClusterId, device_id: DeviceId, reserve_share: float
@@ -138,7 +138,7 @@ class CopyDirectory:
             raise NoSpace("metadata_copy.no_space", "the device is full")
 
     def _prepare(self) -> None:
-        """Refuses to write where the disk has been unmounted or exchanged."""
+        """Creates the directory, after checking that the disk was not unmounted or swapped."""
         if read_marker(self._files, self._device, self._cluster).device != self._device_id:
             raise StorageFailed("metadata_copy.other_device", f"{self._device} now contains another device")
         self._files.make_directory(self._path)
@@ -166,4 +166,4 @@ class _Policy:
         return ()
 
     def committed(self, notes: Sequence[object]) -> None:
-        """The manifest records what is durable."""
+        """Does nothing, since the manifest records what is durable."""

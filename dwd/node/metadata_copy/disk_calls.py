@@ -27,7 +27,7 @@ class DiskCalls:
         return all(call.done() for call in self._calls)
 
     async def run(self, work: Callable[[], T]) -> T:
-        """Raises DeadlineExceeded, StorageFailed, Busy, and what `work` raises."""
+        """Runs `work` on a new thread. Raises DeadlineExceeded, StorageFailed, Busy, or the error of `work`."""
         self._calls = [call for call in self._calls if not call.done()]
         if len(self._calls) >= CALLS_MAX:
             raise DeadlineExceeded("metadata_copy.timeout", "the disk does not respond")

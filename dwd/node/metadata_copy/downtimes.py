@@ -26,7 +26,7 @@ class Downtimes:
 
 
 def record_downtime(files: Files, paths: Paths, begin_ms: int, end_ms: int) -> None:
-    """Keeps the longest periods. A full disk does not prevent the start."""
+    """Records a downtime, keeping only the longest ones. Ignores errors, so a full disk cannot block a start."""
     periods = sorted((*_load(files, paths), (begin_ms, end_ms)), key=lambda period: period[0] - period[1])
     with suppress(DwError):
         files.write_durably(paths.data / FILE, to_json(Downtimes(periods_ms=tuple(periods[:DOWNTIMES_MAX]))))

@@ -18,7 +18,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 def supersede_if_fenced(context: NodeContext) -> None:
-    """Blocks. Call it once the worker has stopped."""
+    """Marks the copies as superseded if this node is fenced. It blocks. Call it after the worker has stopped."""
     try:
         context.epochs.require_unfenced()
     except SafetyRefused:

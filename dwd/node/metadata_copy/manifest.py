@@ -78,7 +78,7 @@ class GroupCopy:
 
 @frozen
 class Manifest:
-    """Contains every change that was acknowledged before `unix_ms`. Without groups, it has only the identity."""
+    """Describes a copy with every change acknowledged before `unix_ms`. Without groups, it has only the identity."""
 
     cluster: ClusterId
     node: NodeId
@@ -142,7 +142,7 @@ def sort_newest_first(manifests: Mapping[Path, Manifest]) -> Sequence[Path]:
 
     def measure_progress(device: Path) -> tuple[tuple[int, int], bool, int, int]:
         manifest = manifests[device]
-        tied = [groups for groups, at in zip(group_sets, positions, strict=True) if at == manifest.control_position]
+        tied = [groups for groups, pos in zip(group_sets, positions, strict=True) if pos == manifest.control_position]
         entries = sum(copy.index for copy in manifest.groups if all(copy.group in groups for groups in tied))
         return manifest.control_position, manifest.superseded, entries, manifest.unix_ms
 

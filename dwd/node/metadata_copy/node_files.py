@@ -23,7 +23,7 @@ class NodeFiles:
 
 
 def read_node_files(files: Files, paths: Paths) -> NodeFiles:
-    """Raises StorageFailed if a required file is missing, so that a lost directory never replaces its copy."""
+    """Reads the files. Raises StorageFailed if a required one is missing, so that a loss is never copied."""
     optional = (paths.known_devices, paths.peers, paths.addresses, paths.recovered, paths.restore_order)
     required = (paths.keyring, *(paths.identity / name for name in (AUTHORITY_FILE, NODE_FILE, IDENTITY_FILE)))
     migrations = files.list(paths.migrations) if files.exists(paths.migrations) else []
@@ -41,5 +41,5 @@ def encrypt_node_files(key: NodeKeyPair, node_files: NodeFiles) -> bytes:
 
 
 def decrypt_node_files(key: NodeKeyPair, box: bytes) -> NodeFiles:
-    """Raises Corrupt."""
+    """Decrypts the files with the node's key. Raises Corrupt."""
     return from_json(NodeFiles, decrypt_box(key, box, context=_CONTEXT))

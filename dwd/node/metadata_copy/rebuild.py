@@ -32,7 +32,10 @@ CHECKPOINT_ENTRIES = 10_000
 
 
 class Rebuilder:
-    """Its methods block. They raise Corrupt for a damaged copy, and StorageFailed if data_dir cannot be written."""
+    """Rebuilds data_dir from one copy, with blocking I/O.
+
+    Raises Corrupt for a damaged copy, and StorageFailed if data_dir cannot be written.
+    """
 
     def __init__(self, files: Files, paths: Paths, device: Path, manifest: Manifest, key: NodeKeyPair) -> None:
         self._files, self._paths, self._device, self._manifest, self._key = files, paths, device, manifest, key
@@ -83,7 +86,7 @@ class Rebuilder:
             raise _lacks_entries(copy)
         term = Term(max(position.term, self._manifest.control_position[0]) + TERMS_SKIPPED)
         hard_state = HardState(term=term, vote=NO_REPLICA, commit=position.index)
-        entries = _dismiss_others(copy, position, term)
+        entries = _remove_other_members(copy, position, term)
         return LogWrite(group=copy.group, replica=copy.replica, hard_state=hard_state, reset=position, entries=entries)
 
     async def _write_log(self, writes: Sequence[LogWrite], rng: Rng) -> None:
@@ -95,7 +98,7 @@ class Rebuilder:
             await log.close()
 
 
-def _dismiss_others(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
+def _remove_other_members(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
     """Removes learners and witnesses, which may have entries that the copy lacks. They rejoin as new replicas."""
     members = position.configuration.members
     if len(members) <= 1:

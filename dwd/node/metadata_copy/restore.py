@@ -108,7 +108,7 @@ def restore_metadata(
 
 
 def _read_key(paths: Paths, key_file: Path | None, *, has_identity: bool) -> NodeKeyPair:
-    """Uses the key of a surviving identity in any case, so that no other node's copy is restored beside it."""
+    """Reads the sealing key. An existing identity's key always wins, so that no other node's copy is restored."""
     path = paths.identity / identities.SEALING_FILE if has_identity or key_file is None else key_file
     hint = f"if the identity is damaged, move {paths.identity} aside, and {_KEY_HINT}" if has_identity else _KEY_HINT
     try:
