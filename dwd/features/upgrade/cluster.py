@@ -1,4 +1,4 @@
-"""The running cluster as an upgrade sees it: from the daemons, the history of their metrics, and the SLOs."""
+"""Reads the cluster's state for an upgrade from the daemons, the metric history and the SLOs."""
 
 from __future__ import annotations
 
@@ -23,9 +23,11 @@ from dwd.runtime.observability.query import NODE, NOW, Match, Matcher, MetricHis
 METRICS_SECONDS = 5.0
 _REQUESTS, _DURATION, _OPERATION = "dwd.gateway.requests", "dwd.gateway.request.duration", "operation"
 _WORK = "dwd.gateway.work.duration"
-"""Leaves out waits for clients. Nodes before 1.3 lack it, so it has its own call, and they are judged by _DURATION."""
+"""Excludes time spent waiting for clients. Nodes before 1.3 lack it, so it is queried separately, and _DURATION is the
+fallback.
+"""
 _OUR_FAULT = "50[0234]"
-"""Status 501 is a client's wish for what does not exist."""
+"""Excludes status 501, which means that the client requested an unimplemented feature."""
 
 
 class LiveCluster:
@@ -46,8 +48,8 @@ class LiveCluster:
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
         picture = await self._assessor.picture()
-        found = await self._survey.aside(partial(preflight, picture, frozenset(going), self._survey.policies()))
-        return found.blockers if forced else (*found.blockers, *found.refusals)
+        verdict = await self._survey.aside(partial(preflight, picture, frozenset(going), self._survey.policies()))
+        return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         await self._handing.attempt(job, lambda groups: moves_away(groups, going, self._handing.takers()))
@@ -63,8 +65,8 @@ class LiveCluster:
         work_query = query(metric=_WORK, read=Read.QUANTILE, quantile=QUANTILE)
         work_answer = await self._history.ask((work_query,), NOW, self._clock.monotonic() + METRICS_SECONDS)
         requests, errors, latency, work = (
-            {(one.labels[NODE], one.labels.get(_OPERATION, "")): one.last for one in found}
-            for found in (*answer.results, *work_answer.results)
+            {(series.labels[NODE], series.labels.get(_OPERATION, "")): series.last for series in result}
+            for result in (*answer.results, *work_answer.results)
         )
         latency |= {key: duration for key, duration in work.items() if duration is not None}
         return tuple(

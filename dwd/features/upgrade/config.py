@@ -1,4 +1,4 @@
-"""The section `[upgrade]` of dwd.toml. It names a program, so no call may set it."""
+"""Defines the `[upgrade]` section of dwd.toml. It names a program to run, so no API call may set it."""
 
 from __future__ import annotations
 

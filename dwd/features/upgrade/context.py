@@ -46,9 +46,9 @@ class UpgradeContext:
             known.append(Release.parse(last.source if last.going_back else last.order.target))
         installed: list[Release] = []
         with suppress(DwError):  # nodes that are switched by hand may have no supervisor
-            if found := await self.switcher(method).look(self.meta.view.topology().nodes[0]):
-                installed = [one for one in found.installed if one.series == series]
-        return str(max(installed or [one for one in known if one.series == series]))
+            if installation := await self.switcher(method).look(self.meta.view.topology().nodes[0]):
+                installed = [release for release in installation.installed if release.series == series]
+        return str(max(installed or [release for release in known if release.series == series]))
 
     def sequence(self, method: Method, *, back: bool) -> Sequence[str] | None:
         """Returns the names of all nodes in the only order that the method allows, or None where any will do."""

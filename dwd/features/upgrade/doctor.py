@@ -25,11 +25,11 @@ class Upgrade:
 
 
 async def _gather(context: FeatureContext) -> Upgrade | None:
-    found = upgrade_progress(context.meta, context.clock)
-    if found.waits is Waits.NOTHING:
+    status = upgrade_progress(context.meta, context.clock)
+    if status.waits is Waits.NOTHING:
         return None
-    halted, unfinalized = found.waits is Waits.OPERATOR, found.waits is Waits.FINALIZING
-    return Upgrade(summary=found.summary, halted=halted, unfinalized=unfinalized)
+    halted, unfinalized = status.waits is Waits.OPERATOR, status.waits is Waits.FINALIZING
+    return Upgrade(summary=status.summary, halted=halted, unfinalized=unfinalized)
 
 
 @check(

@@ -4,8 +4,8 @@
     raise the active version  from here on the earlier release cannot run the cluster
     migrate rows              at the pace of the argument `rows_per_second`
 
-It also finalises nodes whose binaries were changed by hand, and then puts that upgrade on record for a rollback.
-After a failure or a cancel the cluster serves as it stands, and another job of this kind goes on from there.
+It also finalizes nodes whose binaries were changed by hand, and then records that upgrade for a rollback.
+After a failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ PACES = range(10, 1_000_001)
 class Details:
     version: int
     number: int
-    """Of the upgrade. It is 0 where none is open."""
+    """The number of the open upgrade, or 0 if there is none."""
 
 
 class FinalizeKind:
@@ -54,33 +54,33 @@ class FinalizeKind:
         self._context, self._store, self._engine = context, context.store, engine
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        pace, target = _pace_of(arguments), self._engine.newest
-        upgrade = await self._open_upgrade()
-        if other := next((row for row in self._context.meta.view.live_jobs() if row.kind == FINALIZE), None):
-            raise _under_way(other.job)
+        pace, target = _parse_pace(arguments), self._engine.newest
+        upgrade = await self._read_open_upgrade()
+        if running_job := next((row for row in self._context.meta.view.live_jobs() if row.kind == FINALIZE), None):
+            raise _make_finalizing_error(running_job.job)
         active = await self._require_ready()
         lowest = min(ledger.version for ledger in (await self._engine.ledgers()).values())
-        pending = await self._unfinished()
+        pending = await self._list_unfinished()
         if upgrade is None and lowest == target and not pending:
             message = f"the cluster is already finalized at release {series_at(target).name}"
             raise Conflict("upgrade.nothing_to_finalize", message, hint="see `dwctl upgrade history`")
-        offline = [one for one in self._engine.offline if active < one.version <= target]
-        migrations = [*(one.description for one in pending), *offline]
-        rows = sum(one.rows_left for one in pending)
-        final = [f"{one}: {one.irreversible}" for one in migrations if one.irreversible]
+        offline = [migration for migration in self._engine.offline if active < migration.version <= target]
+        migrations = [*(migration.description for migration in pending), *offline]
+        rows = sum(migration.rows_left for migration in pending)
+        irreversible = [f"{migration}: {migration.irreversible}" for migration in migrations if migration.irreversible]
         if series_at(active).name not in {series_at(target).name, series_at(target).follows}:
-            final.append(f"the upgrade from {series_at(active).name} skips a series")
+            irreversible.append(f"the upgrade from {series_at(active).name} skips a series")
         return JobPlan(
             steps=(RAISE, WALK) if force or not rows else (REHEARSE, RAISE, WALK),
             lines=(
                 f"raise the active version to {target} (release {series_at(target).name})",
-                *map(_line, migrations),
+                *map(_describe_migration, migrations),
                 *(f"keep {edit.key} = {edit.value}" for edit in self._list_former_defaults(upgrade, active)),
                 "daemons of earlier releases can no longer start or join after this",
-                *(() if final else ("a rollback is still possible after this",)),
+                *(() if irreversible else ("a rollback is still possible after this",)),
             ),
             warnings=(
-                *(f"no rollback is possible after this: {reason}" for reason in final),
+                *(f"no rollback is possible after this: {reason}" for reason in irreversible),
                 *(("forced: the migrations are not tested on copies first",) if force and rows else ()),
             ),
             estimates=(f"{counted(rows, 'row', commas=True)}, about {format_duration(estimate(rows, pace))}",)
@@ -92,7 +92,7 @@ class FinalizeKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        details, pace = from_json(Details, job.plan.details), _pace_of(job.arguments)
+        details, pace = from_json(Details, job.plan.details), _parse_pace(job.arguments)
         if details.version != self._engine.newest:
             raise Conflict(
                 "job.plan_changed",
@@ -104,11 +104,11 @@ class FinalizeKind:
                 hint = "the dry run changed nothing; run `dwctl upgrade migrations --dry-run` to list all problems"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
-        active, own = await self._await_automatic_versions(job), await self._context.live_job(job.id)
-        by = own.asked_by if own else ""
+        active, job_row = await self._await_automatic_versions(job), await self._context.live_job(job.id)
+        by = job_row.asked_by if job_row else ""
         await self._claim(job, details.number)
         if not details.number and active < details.version:
-            await self._record(job, series_at(active).name, by)
+            await self._record_manual_upgrade(job, series_at(active).name, by)
         try:
             if job.step_name == RAISE:
                 if edits := self._list_former_defaults(await self._store.newest(), active):
@@ -119,19 +119,19 @@ class FinalizeKind:
                 await self._engine.walk(job, by=by, rows_per_second=pace)
         except DwError as error:
             if not error.retryable and error.code != FENCED:
-                await self._keep(job, Phase.FINALIZING, error.message)
+                await self._set_phase(job, Phase.FINALIZING, error.message)
             raise
 
     async def verify(self, job: RunningJob) -> None:
-        if unfinished := await self._unfinished():
+        if unfinished := await self._list_unfinished():
             message = f"{unfinished[0].description} has not finished in every group"
             raise Conflict(commands.UNFINISHED, message, hint="run `dwctl upgrade finalize` to continue")
-        await self._keep(job, Phase.FINALIZED)
+        await self._set_phase(job, Phase.FINALIZED)
         version = self._engine.newest
         job.conclude(f"the cluster is finalized at release {series_at(version).name} (active version {version})")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await self._keep(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
+        await self._set_phase(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
     def _list_former_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
         """Returns the values that must be stored, because a higher active version would change them."""
@@ -143,7 +143,7 @@ class FinalizeKind:
             if (value := setting.find_former_default(stored, version)) is not None
         )
 
-    async def _open_upgrade(self) -> Upgrade | None:
+    async def _read_open_upgrade(self) -> Upgrade | None:
         upgrade = await self._store.newest()
         if upgrade is None or not upgrade.is_open:
             return None
@@ -158,53 +158,56 @@ class FinalizeKind:
         return active
 
     async def _await_automatic_versions(self, job: RunningJob) -> int:
-        """Returns control's version. On the data of 0.1 it is still rising by itself, and cannot record an upgrade."""
+        """Waits for the active version to reach AUTOMATIC, and returns it.
+
+        On data from release 0.1 the version first rises automatically, and no upgrade can be recorded until then.
+        """
         while (active := await self._require_ready()) < AUTOMATIC:
             await job.report(blocker=f"the active version to rise automatically from {active} to {AUTOMATIC}")
             await job.wait(LOOK_SECONDS)
         return active
 
-    async def _unfinished(self) -> list[MigrationStatus]:
-        statuses = [one for one in await self._engine.survey() if one.state is not State.APPLIED]
-        if changed := next((one for one in statuses if one.state is State.CHANGED), None):
+    async def _list_unfinished(self) -> list[MigrationStatus]:
+        statuses = [status for status in await self._engine.survey() if status.state is not State.APPLIED]
+        if changed := next((status for status in statuses if status.state is State.CHANGED), None):
             raise checksum_changed(str(changed.description), "the migration history of a group")
         return statuses
 
     async def _claim(self, job: RunningJob, number: int) -> None:
-        """Makes the upgrade this job's. From then on no rollback begins until the job is over."""
+        """Assigns the upgrade to this job, which prevents a rollback until the job ends."""
         rolls = [row.job for row in self._context.meta.view.live_jobs() if row.kind == ROLL]
         if rolls and not number and job.step_name == RAISE:
             message = f"job {job_name(rolls[0])} is about to start an upgrade"
             raise Conflict("upgrade.under_way", message, hint="see `dwctl upgrade status`")
-        seen = await self._open_upgrade()
-        if seen is not None and seen.job == job.id:
+        upgrade = await self._read_open_upgrade()
+        if upgrade is not None and upgrade.job == job.id:
             return
-        if (seen.number if seen else 0) != number:
+        if (upgrade.number if upgrade else 0) != number:
             raise Conflict(
                 "job.plan_changed",
                 "the state of the upgrade has changed since the plan was created",
                 hint="run the command again to review the new plan",
             )
-        if seen is None:
+        if upgrade is None:
             return
-        if seen.phase is Phase.FINALIZING and await self._context.live_job(seen.job):
-            raise _under_way(seen.job)
+        if upgrade.phase is Phase.FINALIZING and await self._context.live_job(upgrade.job):
+            raise _make_finalizing_error(upgrade.job)
 
         def change(old: Upgrade) -> Upgrade:
             _require_upgraded(old)
-            require_held_by(old, seen.job)
+            require_held_by(old, upgrade.job)
             return replace(old, phase=Phase.FINALIZING, job=job.id, reason="")
 
         await self._store.change(number, change, fence=job.fence)
 
-    async def _record(self, job: RunningJob, series: str, by: str) -> None:
-        """Opens the upgrade that was made by hand from that series, before the version rises."""
+    async def _record_manual_upgrade(self, job: RunningJob, series: str, by: str) -> None:
+        """Records a manual upgrade from `series`, before the active version rises."""
         order = UpgradeSpec(target=str(THIS), method=self._context.method)
         source = await self._context.last_release(series, order.method)
-        made = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)
-        await self._store.open(job, made)
+        upgrade = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)
+        await self._store.open(job, upgrade)
 
-    async def _keep(self, job: RunningJob, phase: Phase, reason: str = "") -> None:
+    async def _set_phase(self, job: RunningJob, phase: Phase, reason: str = "") -> None:
         """Changes the upgrade if this job holds it."""
 
         def change(old: Upgrade) -> Upgrade:
@@ -215,14 +218,14 @@ class FinalizeKind:
             await self._store.change(upgrade.number, change, fence=job.fence)
 
 
-def _pace_of(arguments: Mapping[str, str]) -> int:
+def _parse_pace(arguments: Mapping[str, str]) -> int:
     pace = parse_number(arguments.get(PACE, str(ROWS_PER_SECOND)))
     if set(arguments) - {PACE} or pace is None or pace not in PACES:
         raise bad_arguments(f"finalization accepts only a valid {PACE}", f"specify {PACES[0]} to {PACES[-1]}")
     return pace
 
 
-def _line(migration: Description) -> str:
+def _describe_migration(migration: Description) -> str:
     return f"{migration}: {migration.kind.value}, applies to {', '.join(migration.scopes)}"
 
 
@@ -234,7 +237,7 @@ def _require_upgraded(upgrade: Upgrade) -> None:
         raise Conflict("upgrade.not_upgraded", message, hint="see `dwctl upgrade status`")
 
 
-def _under_way(job: int) -> Conflict:
+def _make_finalizing_error(job: int) -> Conflict:
     return Conflict(
         "upgrade.finalizing", "the upgrade is being finalized", hint=f"see `dwctl job watch {job_name(job)}`"
     )

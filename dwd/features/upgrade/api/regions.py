@@ -1,4 +1,4 @@
-"""The RegionUpgrades service: messages in, messages out; the work stands in `dwd.features.upgrade.regions`."""
+"""Implements the admin service "RegionUpgrades" on top of `dwd.features.upgrade.regions`."""
 
 from __future__ import annotations
 
@@ -29,25 +29,25 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
         self._rollouts, self._weight = RolloutStore(context.meta, context.clock), Weight(context.meta, context.clock)
 
     async def ShowRegionUpgrade(self, request: pb.ShowRegionUpgradeRequest, context: Context) -> pb.RegionUpgrade:
-        return await self._status()
+        return await self._read_status()
 
     async def ApproveRegionWeight(self, request: pb.ApproveRegionWeightRequest, context: Context) -> pb.RegionUpgrade:
         peer = peer_of(context)
         require_job(self._context.role_of(peer), REGIONS)
         await self._rollouts.approve(request.region, request.percent, by=str(peer))
-        return await self._status()
+        return await self._read_status()
 
     async def AllowRegionUpgrade(self, request: pb.AllowRegionUpgradeRequest, context: Context) -> pb.RegionUpgrade:
         await self._agent.allow(request.target, by=str(peer_of(context)), waivable=request.waivable)
-        return await self._status()
+        return await self._read_status()
 
     async def WithdrawFromRegionUpgrade(
         self, request: pb.WithdrawFromRegionUpgradeRequest, context: Context
     ) -> pb.RegionUpgrade:
         await self._agent.withdraw()
-        return await self._status()
+        return await self._read_status()
 
-    async def _status(self) -> pb.RegionUpgrade:
+    async def _read_status(self) -> pb.RegionUpgrade:
         consent, rollout = await self._agent.consent(), await self._rollouts.newest()
         here = pb.RegionConsent(allows=consent.target, allowed_by=consent.by, percent=await self._weight.percent())
         here.waivable.extend(consent.waivable)
@@ -55,20 +55,23 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
             here.steered_by = f"{job_name(JobId(claim.warrant.job))} of region {claim.region}"
         if rollout is None:
             return pb.RegionUpgrade(here=here)
-        reply = pb.RegionUpgrade(target=rollout.target, legs=map(_leg, rollout.legs), here=here)
+        reply = pb.RegionUpgrade(target=rollout.target, legs=map(_encode_step, rollout.legs), here=here)
         with suppress(NotFound):
             row = await self._context.jobs.get(JobId(rollout.job), deadline=self._context.deadline())
             reply.job.CopyFrom(job_info(self._context, row))
         return reply
 
 
-def _leg(leg: RegionStep) -> pb.RegionLeg:
+def _encode_step(leg: RegionStep) -> pb.RegionLeg:
     return pb.RegionLeg(
         region=leg.region,
         stage=leg.stage.value,
         percent=leg.percent,
         in_place=leg.in_place,
         awaits=leg.awaits,
-        approvals=[pb.WeightApproval(percent=one.percent, by=one.by, unix_ms=one.unix_ms) for one in leg.approvals],
+        approvals=[
+            pb.WeightApproval(percent=approval.percent, by=approval.by, unix_ms=approval.unix_ms)
+            for approval in leg.approvals
+        ],
         reason=leg.reason,
     )

@@ -1,6 +1,6 @@
 """Implements the admin service "Upgrades" on top of `dwd.features.upgrade.service`.
 
-The status of upgrades is wanted most when things are broken, so it does without a leader of control.
+Upgrade status matters most during an outage, so it works even if the control group has no leader.
 """
 
 from __future__ import annotations
@@ -53,17 +53,19 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         spec = parse_spec(request.arguments, method=self._service.method)
         findings = await self._service.findings(spec)
         blocking, reply = blockers(findings, spec.waived), pb.CheckUpgradeReply()
-        for one in findings:
-            state = "passed" if one.passed else "blocks" if one in blocking else "waived"
-            reply.checks.add(check=one.check, state=state, found=one.text, hint=one.hint, waivable=one.waivable)
+        for finding in findings:
+            state = "passed" if finding.passed else "blocks" if finding in blocking else "waived"
+            reply.checks.add(
+                check=finding.check, state=state, found=finding.text, hint=finding.hint, waivable=finding.waivable
+            )
         return reply
 
     async def ShowUpgrade(self, request: pb.ShowUpgradeRequest, context: Context) -> pb.UpgradeStatus:
         return await upgrade_status(self._context, request.number)
 
     async def ListUpgrades(self, request: pb.ListUpgradesRequest, context: Context) -> pb.ListUpgradesReply:
-        every, _ = await history(self._context)
-        return pb.ListUpgradesReply(upgrades=map(upgrade_info, reversed(every)))
+        upgrades, _ = await history(self._context)
+        return pb.ListUpgradesReply(upgrades=map(upgrade_info, reversed(upgrades)))
 
     async def PauseUpgrade(self, request: pb.PauseUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
         await self._require_role(context)
@@ -91,24 +93,30 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
 
 async def list_migrations(engine: MigrationEngine, active: int) -> pb.ListMigrationsReply:
-    """Each node keeps the ledger of its offline migrations itself, so the cluster knows only whether they may run."""
-    offline = (_described(one, State.PENDING if one.version > active else ON_EACH_NODE) for one in engine.offline)
-    every = [*map(_surveyed, await engine.survey()), *offline]
-    return pb.ListMigrationsReply(release=VERSION, active_version=active, migrations=every)
+    """Lists all migrations and their states.
+
+    Each node records its own offline migrations, so the cluster knows only whether they may run.
+    """
+    offline = (
+        _encode_migration(migration, State.PENDING if migration.version > active else ON_EACH_NODE)
+        for migration in engine.offline
+    )
+    migrations = [*map(_encode_migration_status, await engine.survey()), *offline]
+    return pb.ListMigrationsReply(release=VERSION, active_version=active, migrations=migrations)
 
 
 async def rehearse(engine: MigrationEngine) -> pb.MigrationRehearsal:
-    found = await engine.rehearse()
+    rehearsal = await engine.rehearse()
     return pb.MigrationRehearsal(
-        groups=found.groups,
-        rows=found.rows,
-        seconds=found.seconds,
-        estimated_seconds=found.estimated_seconds,
-        faults=found.faults,
+        groups=rehearsal.groups,
+        rows=rehearsal.rows,
+        seconds=rehearsal.seconds,
+        estimated_seconds=rehearsal.estimated_seconds,
+        faults=rehearsal.faults,
     )
 
 
-def _described(migration: Description, state: str) -> pb.MigrationInfo:
+def _encode_migration(migration: Description, state: str) -> pb.MigrationInfo:
     return pb.MigrationInfo(
         number=migration.number,
         name=migration.name,
@@ -121,8 +129,8 @@ def _described(migration: Description, state: str) -> pb.MigrationInfo:
     )
 
 
-def _surveyed(status: MigrationStatus) -> pb.MigrationInfo:
-    info = _described(status.description, status.state)
+def _encode_migration_status(status: MigrationStatus) -> pb.MigrationInfo:
+    info = _encode_migration(status.description, status.state)
     info.groups, info.groups_done = status.groups, status.groups_done
     info.rows_done, info.rows_left = status.rows_walked, status.rows_left
     info.by, info.started_unix_ms, info.seconds = status.by, status.started_unix_ms, status.duration_ms / 1000
@@ -130,44 +138,51 @@ def _surveyed(status: MigrationStatus) -> pb.MigrationInfo:
 
 
 async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStatus:
-    """Raises NotFound. The summary is always of the cluster as it is now, whichever upgrade is shown."""
+    """Returns the status of upgrade `number`, or of the newest if it is 0. Raises NotFound.
+
+    The summary always describes the current cluster, whichever upgrade is shown.
+    """
     store, view = UpgradeStore(context.meta, context.clock), context.meta.view
-    nodes = sorted((await cluster_status(context)).nodes, key=lambda one: natural(one.name))
-    every, stale = await history(context)
-    newest = every[-1] if every else None
-    shown = next((one for one in every if one.number == number), None) if number else newest
+    nodes = sorted((await cluster_status(context)).nodes, key=lambda node: natural(node.name))
+    upgrades, stale = await history(context)
+    newest = upgrades[-1] if upgrades else None
+    shown = next((upgrade for upgrade in upgrades if upgrade.number == number), None) if number else newest
     if number and shown is None:
         raise NotFound("upgrade.not_found", f"upgrade {number} not found", hint="see `dwctl upgrade history`")
     job, active = job_of(view.live_jobs()), context.meta.version(CONTROL_GROUP)
     finalized = series_at(active)
-    found = status_of(newest, job, {Release.parse(one.version) for one in nodes if one.version}, finalized)
+    status = status_of(newest, job, {Release.parse(node.version) for node in nodes if node.version}, finalized)
     reply = pb.UpgradeStatus(
-        summary=found.summary,
-        needs_operator=found.waits is Waits.OPERATOR,
-        next=found.next,
+        summary=status.summary,
+        needs_operator=status.waits is Waits.OPERATOR,
+        next=status.next,
         finalized=finalized.name,
         job=job_info(context, job) if job else None,
-        nodes=[pb.UpgradeNode(name=one.name, zone=one.zone, state=one.state, release=one.version) for one in nodes],
+        nodes=[
+            pb.UpgradeNode(name=node.name, zone=node.zone, state=node.state, release=node.version) for node in nodes
+        ],
         stale=stale,
     )
     if shown is not None:
-        known = partial(store.known_passages, view, shown.number)
-        passages = known() if stale else (await _fresh_or(store.passages(shown.number), known))[0]
+        read_cached = partial(store.known_passages, view, shown.number)
+        passages = (
+            read_cached() if stale else (await _read_fresh_or_cached(store.passages(shown.number), read_cached))[0]
+        )
         reply.upgrade.CopyFrom(upgrade_info(shown))
         if shown is newest:
             reply.way_back = describe_rollback(
-                shown, active, (*(one.description for one in MIGRATIONS), *OFFLINE.descriptions)
+                shown, active, (*(migration.description for migration in MIGRATIONS), *OFFLINE.descriptions)
             )
         if reply.way_back.startswith("open"):
             reply.way_back = UNCHECKED if stale else await describe_obstacle(context.jobs) or reply.way_back
-        reply.passages.extend(map(_passage, passages))
+        reply.passages.extend(map(_encode_node_upgrade, passages))
     return reply
 
 
 async def history(context: FeatureContext) -> tuple[list[Upgrade], bool]:
     """Returns the upgrades, the oldest first, and whether they may be stale."""
     store = UpgradeStore(context.meta, context.clock)
-    return await _fresh_or(store.history(), partial(store.known, context.meta.view))
+    return await _read_fresh_or_cached(store.history(), partial(store.known, context.meta.view))
 
 
 def upgrade_info(upgrade: Upgrade) -> pb.UpgradeInfo:
@@ -189,7 +204,7 @@ def upgrade_info(upgrade: Upgrade) -> pb.UpgradeInfo:
     )
 
 
-def _passage(passage: NodeUpgrade) -> pb.UpgradePassage:
+def _encode_node_upgrade(passage: NodeUpgrade) -> pb.UpgradePassage:
     return pb.UpgradePassage(
         node_name=passage.node,
         release=passage.release,
@@ -201,7 +216,7 @@ def _passage(passage: NodeUpgrade) -> pb.UpgradePassage:
     )
 
 
-async def _fresh_or(fresh: Awaitable[A], known: Callable[[], A]) -> tuple[A, bool]:
+async def _read_fresh_or_cached(fresh: Awaitable[A], known: Callable[[], A]) -> tuple[A, bool]:
     try:
         async with asyncio.timeout(LEADER_SECONDS):
             return await fresh, False

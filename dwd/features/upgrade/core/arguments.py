@@ -23,14 +23,14 @@ _NAMES = ("target", "method", "canary", "on_failure", "waive", *_RANGES)
 
 
 def parse_spec(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -> UpgradeSpec:
-    """`method` holds where the arguments name none. Raises InvalidArgument."""
+    """Parses the job's arguments, with `method` as the default method. Raises InvalidArgument."""
     if unknown := sorted(arguments.keys() - set(_NAMES)):
         raise bad_arguments(
             f"unknown upgrade argument {unknown[0][:40]!r}", f"supported arguments: {', '.join(_NAMES)}"
         )
     if "target" not in arguments:
         raise bad_arguments("an upgrade requires a target release", "specify a release, such as 1.1.0")
-    numbers = {name: _number(name, arguments[name]) for name in _RANGES if name in arguments}
+    numbers = {name: _parse_in_range(name, arguments[name]) for name in _RANGES if name in arguments}
     return UpgradeSpec(
         target=str(Release.parse(arguments["target"])),
         method=parse_choice(Method, arguments.get("method", method), "method", _BAD),
@@ -48,7 +48,7 @@ def bad_arguments(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument(_BAD, message, hint=hint)
 
 
-def _number(name: str, text: str) -> int:
+def _parse_in_range(name: str, text: str) -> int:
     least, most = _RANGES[name]
     if (number := parse_number(text)) is None or not least <= number <= most:
         unit = "nodes" if name == "at_once" else "seconds"

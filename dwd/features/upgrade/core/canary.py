@@ -1,6 +1,6 @@
 """Judges the canary against the nodes that still run the old release, over the same seconds.
 
-    restart    one of its processes ended unasked, even once
+    restart    one of its processes exited unexpectedly, even once
     errors     it fails over 1 % of its requests, and 3 times the share of its peers
     latency    for some operation, its 90th percentile is 3 times that of its slowest peer, and 25 ms more
     memory     it keeps outgrowing its largest peer, and is a quarter and 64 MiB above it
@@ -20,11 +20,11 @@ from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 FACTOR = 3.0
 QUANTILE = 0.9
 REQUESTS_MIN = 20
-"""Fewer requests of an operation on a node say nothing of its speed."""
+"""The fewest requests per operation and node that give a meaningful latency."""
 SLOWER_SECONDS_MIN = 0.025
 ERRORS_MIN, ERROR_SHARE_MIN = 5, 0.01
 GROWTH_BYTES_MIN = 8 * MIB
-"""A leak adds this much in each of the last three quarters of the watch. A cache that has filled does not."""
+"""A leak grows by this much in each of the last three quarters of the soak. A full cache does not."""
 EXCESS_BYTES_MIN, EXCESS_SHARE_MIN = 64 * MIB, 0.25
 SAMPLES_MAX = 64
 START_SLACK_SECONDS = 5.0
@@ -46,19 +46,19 @@ class SoakCursor:
     """The observations of the canary so far. Another runner resumes the soak from this cursor."""
 
     seconds: float = 0.0
-    """How long it has been watched. Time in which no runner looked does not count."""
+    """How long the canary has been observed, excluding time without a job runner."""
     seen_unix_ms: int = 0
     uptime_seconds: float = 0.0
     looks: int = 0
     stride: int = 1
     excess: tuple[int, ...] = ()
-    """By how many bytes its memory exceeded that of its largest peer, at every `stride`th look."""
+    """The bytes by which the canary's memory exceeded its largest peer's, at every `stride`th observation."""
     peer_bytes: int = 0
 
     def after(self, snapshot: ClusterSnapshot, canary: str, *, seconds: float, now_ms: int) -> SoakCursor:
         """Returns the watch with one more look at a canary that answers, so many seconds after the last."""
         own = snapshot.nodes[canary]
-        peers = [one.memory_bytes for one in snapshot.nodes.values() if one.answers and one.release != own.release]
+        peers = [node.memory_bytes for node in snapshot.nodes.values() if node.answers and node.release != own.release]
         peer_bytes = max(peers, default=self.peer_bytes or own.memory_bytes)
         stride, excess = self.stride, self.excess
         if self.looks % stride == 0:
@@ -78,20 +78,20 @@ class SoakCursor:
 
 
 def restarted(watch: SoakCursor, uptime_seconds: float, now_ms: int) -> bool:
-    """Returns whether the daemon has started since the last look, however long ago that was."""
+    """Returns whether the daemon has started since the last observation, however long ago that was."""
     unseen_seconds = (now_ms - watch.seen_unix_ms) / 1000
     return bool(watch.looks) and uptime_seconds < max(watch.uptime_seconds, unseen_seconds - START_SLACK_SECONDS)
 
 
 def child_fault(watch: SoakCursor, node: NodeSnapshot, now_ms: int) -> str:
-    """Returns how a gateway worker or a device process has ended since the first look, or nothing."""
+    """Describes a gateway worker or device process that exited during the soak, or returns an empty string."""
     watched_seconds = watch.seconds + (now_ms - watch.seen_unix_ms) / 1000 if watch.looks else 0.0
     is_recent = node.child_failure_age_seconds <= watched_seconds + START_SLACK_SECONDS
     return f"its {node.child_failure}" if node.child_failure and is_recent else ""
 
 
 def leak(watch: SoakCursor) -> str:
-    """Returns how the canary's memory runs away, or nothing."""
+    """Describes the canary's memory leak, or returns an empty string."""
     last = len(watch.excess) - 1
     if last < 4 or watch.excess[last] < EXCESS_BYTES_MIN + EXCESS_SHARE_MIN * watch.peer_bytes:
         return ""
@@ -105,36 +105,39 @@ def leak(watch: SoakCursor) -> str:
 
 
 def regression(served: Sequence[Served], canary: str) -> str:
-    """Returns how the canary serves clients worse than its peers do, or nothing."""
-    own, peers = [one for one in served if one.node == canary], [one for one in served if one.node != canary]
-    errors, share = sum(one.errors for one in own), _error_share(own)
-    if errors >= ERRORS_MIN and share > max(ERROR_SHARE_MIN, FACTOR * _error_share(peers)):
-        return f"its error rate is {share:.1%}, compared with {_error_share(peers):.1%} on its peers"
-    for operation, seconds, usual in _compared(served, canary):
-        if seconds > max(FACTOR * usual, usual + SLOWER_SECONDS_MIN):
-            took = f"{format_duration(seconds)}, compared with {format_duration(usual)} on its peers"
+    """Describes how the canary's error rate or latency is worse than its peers', or returns an empty string."""
+    own, peers = (
+        [stats for stats in served if stats.node == canary],
+        [stats for stats in served if stats.node != canary],
+    )
+    errors, share = sum(stats.errors for stats in own), _compute_error_rate(own)
+    if errors >= ERRORS_MIN and share > max(ERROR_SHARE_MIN, FACTOR * _compute_error_rate(peers)):
+        return f"its error rate is {share:.1%}, compared with {_compute_error_rate(peers):.1%} on its peers"
+    for operation, seconds, peer_seconds in _pair_latencies(served, canary):
+        if seconds > max(FACTOR * peer_seconds, peer_seconds + SLOWER_SECONDS_MIN):
+            took = f"{format_duration(seconds)}, compared with {format_duration(peer_seconds)} on its peers"
             return f"it is slow: the p90 latency of {operation} is {took}"
     return ""
 
 
 def evidence(served: Sequence[Served], canary: str, watch: SoakCursor) -> str:
-    """Says what a canary that has passed was judged by. It also says what could not be judged."""
-    requests = round(sum(one.requests for one in served if one.node == canary))
+    """Summarizes the evidence on which the canary passed, and says if latency could not be compared."""
+    requests = round(sum(stats.requests for stats in served if stats.node == canary))
     watched = format_duration(round(watch.seconds))
-    told = f"{canary} showed no problems in {watched}, based on {counted(requests, 'request')}"
-    return told if _compared(served, canary) else f"{told}; too few requests to compare latency"
+    summary = f"{canary} showed no problems in {watched}, based on {counted(requests, 'request')}"
+    return summary if _pair_latencies(served, canary) else f"{summary}; too few requests to compare latency"
 
 
-def _error_share(served: Sequence[Served]) -> float:
-    return sum(one.errors for one in served) / max(1.0, sum(one.requests for one in served))
+def _compute_error_rate(served: Sequence[Served]) -> float:
+    return sum(stats.errors for stats in served) / max(1.0, sum(stats.requests for stats in served))
 
 
-def _compared(served: Sequence[Served], canary: str) -> list[tuple[str, float, float]]:
+def _pair_latencies(served: Sequence[Served], canary: str) -> list[tuple[str, float, float]]:
     """Returns each operation that can be compared, with the seconds of the canary and of its slowest peer."""
     own: dict[str, float] = {}
     peers: dict[str, float] = {}
-    for one in served:
-        if one.seconds is not None and one.requests >= REQUESTS_MIN:
-            side = own if one.node == canary else peers
-            side[one.operation] = max(one.seconds, side.get(one.operation, 0.0))
+    for stats in served:
+        if stats.seconds is not None and stats.requests >= REQUESTS_MIN:
+            side = own if stats.node == canary else peers
+            side[stats.operation] = max(stats.seconds, side.get(stats.operation, 0.0))
     return [(operation, own[operation], peers[operation]) for operation in sorted(own.keys() & peers.keys())]

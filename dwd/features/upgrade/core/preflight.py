@@ -1,4 +1,4 @@
-"""Judges whether an upgrade to a release may begin. Each check is a function of what was gathered for it.
+"""Decides whether an upgrade may begin. Each pre-flight check is a pure function of previously gathered facts.
 
 Invariant: a check whose facts could not be gathered has failed.
 A waiver exists only where an operator can know better, or can accept the cost (docs/design/upgrades.md).
@@ -28,7 +28,7 @@ from dwd.meta.core.control.job_rows import JobRow
 
 BACKUP_SECONDS_MAX = DAY_SECONDS
 DATA_FREE_BYTES_MIN = GIB
-"""Logs cannot be cut while a follower is away, and migrations write rows anew."""
+"""Space is needed because logs cannot be compacted while a follower is down, and migrations rewrite rows."""
 NAMED_MAX = 3
 UNINTERRUPTIBLE = frozenset(
     {
@@ -52,7 +52,7 @@ UNINTERRUPTIBLE = frozenset(
 
 
 class Check(StrEnum):
-    """In the order in which they are shown."""
+    """The pre-flight checks, in display order."""
 
     VERSIONS = "versions"
     NODES = "nodes"
@@ -72,7 +72,7 @@ WAIVABLE = (Check.QUORUM, Check.SURVIVAL, Check.DISK, Check.CERTIFICATES, Check.
 
 @frozen
 class Credential:
-    """The certificate of a node, or the authority that signs."""
+    """The certificate of a node or of the certificate authority."""
 
     holder: str
     seconds_left: float
@@ -82,7 +82,7 @@ class Credential:
 
 @frozen
 class Daemon:
-    """A node, as the status of the cluster tells it."""
+    """A node as reported by the cluster status."""
 
     name: str
     up: bool
@@ -95,30 +95,35 @@ def passed(check: Check, text: str) -> PreflightResult:
 
 
 def failed(check: Check, faults: Sequence[str], hint: str, *, waivable: bool = True) -> PreflightResult:
-    """`waivable` only matters for the checks that have a waiver."""
+    """Builds a failed result. `waivable` applies only to the checks in WAIVABLE."""
     more = f"; and {len(faults) - NAMED_MAX} more" if len(faults) > NAMED_MAX else ""
     text = "; ".join(faults[:NAMED_MAX]) + more
     return PreflightResult(check=check, passed=False, text=text, hint=hint, waivable=waivable and check in WAIVABLE)
 
 
 def unknown(check: Check, why: str) -> PreflightResult:
-    """A waiver accepts a known cost. Nobody may waive a quorum that was not looked at."""
+    """Builds the result of a check that could not run. An unchecked quorum cannot be waived, because its risk is
+    unknown.
+    """
     hint = "check `dwctl cluster status`, then try again"
     return failed(check, [f"the check could not run: {why}"], hint, waivable=check is not Check.QUORUM)
 
 
 def nodes(daemons: Sequence[Daemon]) -> PreflightResult:
-    if down := [one.name for one in daemons if not one.up]:
+    if down := [daemon.name for daemon in daemons if not daemon.up]:
         hint = f"restart or remove the node; see `dwctl why {down[0]}`"
         return failed(Check.NODES, [f"no response from {first_few(down)}"], hint)
-    if aside := [one.name for one in daemons if one.failed_over]:
-        hint = f"fail it back with `dwctl failover node {aside[0]} --return`"
-        return failed(Check.NODES, [f"failed over: {first_few(aside)}"], hint)
+    if failed_over := [daemon.name for daemon in daemons if daemon.failed_over]:
+        hint = f"fail it back with `dwctl failover node {failed_over[0]} --return`"
+        return failed(Check.NODES, [f"failed over: {first_few(failed_over)}"], hint)
     return passed(Check.NODES, f"{len(daemons)} of {len(daemons)} nodes are up")
 
 
 def quorum(picture: SurvivalSnapshot) -> PreflightResult:
-    """It can be waived only where the cluster is too small ever to pass."""
+    """Checks that every group keeps quorum with any one node down.
+
+    A failure can be waived only if the cluster is too small ever to pass.
+    """
     now = LossAnalysis(picture)
     if stopped := now.now().stopped:
         faults = [f"{group_name(group)} has no quorum" for group in stopped]
@@ -133,62 +138,71 @@ def quorum(picture: SurvivalSnapshot) -> PreflightResult:
 
 
 def survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoal, GoalStatus]]) -> PreflightResult:
-    now = LossAnalysis(picture)
-    fatal = {scheme: now.fatal_to_blocks(Goal.NODE, scheme, picture.in_use) for scheme in picture.stock.blocks}
+    analysis = LossAnalysis(picture)
+    fatal = {scheme: analysis.fatal_to_blocks(Goal.NODE, scheme, picture.in_use) for scheme in picture.stock.blocks}
     if lost := {scheme: node for scheme, node in fatal.items() if node is not None}:
-        faults = [f"blocks of {s.scheme} cannot be read without {now.named(Goal.NODE, n)}" for s, n in lost.items()]
+        faults = [
+            f"blocks of {s.scheme} cannot be read without {analysis.named(Goal.NODE, n)}" for s, n in lost.items()
+        ]
         return failed(
             Check.SURVIVAL, faults, "see `dwctl topology tree`; reads of these blocks fail while that node restarts"
         )
     if doubts := picture.stock.doubts():
         return failed(Check.SURVIVAL, doubts, "wait for repair with `dwctl wait heal=done`")
-    if missed := [(aim, verdict) for aim, verdict in verdicts if verdict.state is not GoalState.KEPT]:
-        faults = [f"the goal of {aim.bucket} is {verdict.state}: {verdict.reason}" for aim, verdict in missed]
+    if missed := [(goal, verdict) for goal, verdict in verdicts if verdict.state is not GoalState.KEPT]:
+        faults = [f"the goal of {goal.bucket} is {verdict.state}: {verdict.reason}" for goal, verdict in missed]
         return failed(Check.SURVIVAL, faults, missed[0][1].remedy)
     return passed(Check.SURVIVAL, "every block stays readable with any one node down, and every goal is met")
 
 
 def jobs(live: Sequence[JobRow]) -> PreflightResult:
-    if found := [row for row in live if row.kind in UNINTERRUPTIBLE]:
-        faults = [f"{job_name(row.job)} ({row.kind}) has not finished" for row in found]
-        return failed(Check.JOBS, faults, f"wait for it with `dwctl job watch {job_name(found[0].job)}`, or cancel it")
+    if blocking := [row for row in live if row.kind in UNINTERRUPTIBLE]:
+        faults = [f"{job_name(row.job)} ({row.kind}) has not finished" for row in blocking]
+        return failed(
+            Check.JOBS, faults, f"wait for it with `dwctl job watch {job_name(blocking[0].job)}`, or cancel it"
+        )
     return passed(Check.JOBS, "no uninterruptible jobs are running")
 
 
 def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
-    """`disks` are by node."""
-    faults, stuck = [], False
-    for node, own in disks.items():
-        for one in own:
-            wanted = max(int(one.total * (1 - FULL_CRITICAL)), DATA_FREE_BYTES_MIN if one.holds_log else 0)
-            if one.error:
-                faults.append(f"{node}: {one.path}: {one.error}")
-            elif one.free < wanted:
-                faults.append(f"{node}: {one.path} has {format_bytes(one.free)} free, but needs {format_bytes(wanted)}")
-            stuck |= one.holds_log and (bool(one.error) or not one.free)
+    """Checks that every disk has enough free space. `disks` is keyed by node name."""
+    faults, log_unwritable = [], False
+    for node, node_disks in disks.items():
+        for usage in node_disks:
+            required = max(int(usage.total * (1 - FULL_CRITICAL)), DATA_FREE_BYTES_MIN if usage.holds_log else 0)
+            if usage.error:
+                faults.append(f"{node}: {usage.path}: {usage.error}")
+            elif usage.free < required:
+                faults.append(
+                    f"{node}: {usage.path} has {format_bytes(usage.free)} free, but needs {format_bytes(required)}"
+                )
+            log_unwritable |= usage.holds_log and (bool(usage.error) or not usage.free)
     if faults:
-        return failed(Check.DISK, faults, "free up space; `dwctl doctor` lists the disks", waivable=not stuck)
-    least = min((one.free for own in disks.values() for one in own if one.holds_log), default=0)
+        return failed(Check.DISK, faults, "free up space; `dwctl doctor` lists the disks", waivable=not log_unwritable)
+    least = min((usage.free for node_disks in disks.values() for usage in node_disks if usage.holds_log), default=0)
     return passed(
         Check.DISK, f"every disk has enough free space; the fullest data directory has {format_bytes(least)} free"
     )
 
 
 def certificates(credentials: Sequence[Credential]) -> PreflightResult:
-    """A node whose certificate has ended cannot come back from its restart."""
-    if late := [one for one in credentials if one.alarmed]:
+    """Checks that no renewal is overdue, because a node with an expired certificate cannot rejoin after its restart."""
+    if overdue := [credential for credential in credentials if credential.alarmed]:
         faults = [
-            f"the certificate of {one.holder} has not been renewed (time left: {time_left(one.seconds_left)})"
-            for one in late
+            f"the certificate of {credential.holder} has not been renewed (time left: {time_left(credential.seconds_left)})"
+            for credential in overdue
         ]
-        valid = all(one.seconds_left > 0 for one in late)
+        valid = all(credential.seconds_left > 0 for credential in overdue)
         return failed(Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid)
-    least = min((one.seconds_left for one in credentials), default=0)
+    least = min((credential.seconds_left for credential in credentials), default=0)
     return passed(Check.CERTIFICATES, f"the next certificate expires in {time_left(least)}")
 
 
 def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
-    """Takes the age of the oldest change that each policy has not saved. It is None before the first backup."""
+    """Checks that backups are recent.
+
+    `unsaved_seconds` is the age of each policy's oldest unsaved change, or None before its first backup.
+    """
     if not unsaved_seconds:
         return failed(
             Check.BACKUPS, ["the cluster has no backup policy"], "create one; see `dwctl backup policy --help`"
@@ -205,20 +219,22 @@ def backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
 
 
 def error_budget(statuses: Sequence[BudgetStatus]) -> PreflightResult:
-    """Drills do not count: an upgrade spends none of their budget."""
-    counting = [one for one in statuses if one.objective.unit is not Unit.DRILLS and one.state is not State.NO_DATA]
-    if short := [one for one in counting if one.state is not State.OK]:
-        faults = [f"the error budget of {one.objective.name} is {one.state}" for one in short]
-        return failed(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {short[0].objective.name}`")
-    if not counting:
+    """Checks that every SLO has error budget left. Drill SLOs are ignored, because an upgrade does not affect them."""
+    relevant = [
+        status for status in statuses if status.objective.unit is not Unit.DRILLS and status.state is not State.NO_DATA
+    ]
+    if at_risk := [status for status in relevant if status.state is not State.OK]:
+        faults = [f"the error budget of {status.objective.name} is {status.state}" for status in at_risk]
+        return failed(Check.ERROR_BUDGET, faults, f"see `dwctl slo explain {at_risk[0].objective.name}`")
+    if not relevant:
         return passed(Check.ERROR_BUDGET, "no SLO data yet")
     return passed(
-        Check.ERROR_BUDGET, f"error budget remains for {counted(len(counting), 'objective')}, and none is burning"
+        Check.ERROR_BUDGET, f"error budget remains for {counted(len(relevant), 'objective')}, and none is burning"
     )
 
 
 def check_waivers(waived: Collection[str]) -> None:
-    """Raises InvalidArgument for a name that is no check, and for a check that has no waiver."""
+    """Raises InvalidArgument if a check is unknown or cannot be waived."""
     for name in waived:
         if name not in WAIVABLE:
             why = "cannot be waived" if name in tuple(Check) else "is not a known check"
@@ -227,27 +243,31 @@ def check_waivers(waived: Collection[str]) -> None:
 
 
 def blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> list[PreflightResult]:
-    return [one for one in findings if not one.passed and not (one.waivable and one.check in waived)]
+    return [
+        finding for finding in findings if not finding.passed and not (finding.waivable and finding.check in waived)
+    ]
 
 
 def require_clear(findings: Sequence[PreflightResult], waived: Collection[str]) -> tuple[str, ...]:
-    """Returns waivers and the hints of passed checks as warnings. They hold no figure, for a plan's hash covers them.
+    """Requires every check to pass or be waived, and returns the waivers and the passed checks' hints as warnings.
 
-    Raises SafetyRefused upgrade.blocked, and as `check_waivers` does.
+    Warnings contain no measurements, because the plan's hash covers them. Raises SafetyRefused upgrade.blocked, and
+    whatever `check_waivers` raises.
     """
     check_waivers(waived)
-    if found := blockers(findings, waived):
+    if blocking := blockers(findings, waived):
         hints = [
-            f"{one.check}: {one.hint}" + (f", or pass `--waive {one.check}`" if one.waivable else "") for one in found
+            f"{finding.check}: {finding.hint}" + (f", or pass `--waive {finding.check}`" if finding.waivable else "")
+            for finding in blocking
         ]
         raise SafetyRefused(
             "upgrade.blocked",
-            "the upgrade is blocked by " + "; ".join(f"{one.check} ({one.text})" for one in found),
+            "the upgrade is blocked by " + "; ".join(f"{finding.check} ({finding.text})" for finding in blocking),
             hint="; ".join(hints),
-            checks=",".join(one.check for one in found),
+            checks=",".join(finding.check for finding in blocking),
         )
     waivers = (f"check {name} is waived" for name in WAIVABLE if name in waived)
-    return (*waivers, *(one.hint for one in findings if one.passed and one.hint))
+    return (*waivers, *(finding.hint for finding in findings if finding.passed and finding.hint))
 
 
 @frozen
@@ -264,10 +284,10 @@ class NodeInspection:
 def versions(
     target: Release, daemons: Sequence[Daemon], finalized: Series, sites: Sequence[NodeInspection]
 ) -> PreflightResult:
-    """`finalized` is the series of the cluster's active version."""
-    running = {Release.parse(one.release) for one in daemons if one.release}
+    """Checks that the running releases can be upgraded to `target`. `finalized` is the active version's series."""
+    running = {Release.parse(daemon.release) for daemon in daemons if daemon.release}
     earlier = sorted(running - {target})
-    if not earlier and finalized.name == _follows(target, target, sites):
+    if not earlier and finalized.name == _find_previous_series(target, target, sites):
         return passed(
             Check.VERSIONS, f"every node was switched to {target} manually; the upgrade will record and monitor this"
         )
@@ -280,10 +300,10 @@ def versions(
     if len(earlier) > 1:
         hint = f"switch every node to {earlier[-1]} first, so that there is a single release to roll back to"
         return failed(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
-    return _step(earlier[0], target, finalized, _follows(target, earlier[0], sites))
+    return _check_upgrade_path(earlier[0], target, finalized, _find_previous_series(target, earlier[0], sites))
 
 
-def _step(source: Release, target: Release, finalized: Series, follows: str) -> PreflightResult:
+def _check_upgrade_path(source: Release, target: Release, finalized: Series, follows: str) -> PreflightResult:
     if source.series == target.series or finalized.name in {target.series, follows}:
         return passed(Check.VERSIONS, f"{source} to {target}; the cluster is finalized at {finalized.name}")
     if follows == source.series:
@@ -298,42 +318,42 @@ def _step(source: Release, target: Release, finalized: Series, follows: str) -> 
     return failed(Check.VERSIONS, [fault], hint)
 
 
-def _follows(target: Release, source: Release, sites: Sequence[NodeInspection]) -> str:
-    """Returns the series before the target's. Where no binary can be asked, the numbers have to tell."""
-    told = (one.fitness.series for one in sites if one.fitness)
-    if known := next((one for one in (*SERIES, *told) if one.name == target.series), None):
+def _find_previous_series(target: Release, source: Release, sites: Sequence[NodeInspection]) -> str:
+    """Returns the series before the target's. If no binary reports it, infers it from the version numbers."""
+    reported = (site.fitness.series for site in sites if site.fitness)
+    if known := next((series for series in (*SERIES, *reported) if series.name == target.series), None):
         return known.follows
     successors = {(source.major, source.minor + 1), (source.major + 1, 0)}
     return source.series if (target.major, target.minor) in successors else ""
 
 
 def installed(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
-    """A node that was switched by hand must still have the earlier release, or it has no way back."""
-    if silent := [one for one in sites if one.silence and not one.installation]:
-        fault = f"cannot inspect {first_few(one.node for one in silent)}: {silent[0].silence}"
+    """Checks that every node has both releases. Even a manually switched node needs the earlier one for a rollback."""
+    if silent := [site for site in sites if site.silence and not site.installation]:
+        fault = f"cannot inspect {first_few(site.node for site in silent)}: {silent[0].silence}"
         return failed(Check.INSTALLED, [fault], "slots require `dwd slot run` on every node; see also --method")
-    seen = {one.node: one.installation for one in sites if one.installation}
-    for release in (target, *sorted({one.active for one in seen.values()} - {target})):
-        if lacking := [node for node, one in seen.items() if release not in one.installed]:
+    installations = {site.node: site.installation for site in sites if site.installation}
+    for release in (target, *sorted({slots.active for slots in installations.values()} - {target})):
+        if lacking := [node for node, slots in installations.items() if release not in slots.installed]:
             fault = f"{release} is not installed on {first_few(lacking)}"
             return failed(Check.INSTALLED, [fault], "run `dwd slot install` there")
-    if len(seen) < len(sites):
+    if len(installations) < len(sites):
         return passed(Check.INSTALLED, f"not checked: this method fetches {target} when it switches a node")
     return passed(Check.INSTALLED, f"every node has {target} and the release to roll back to")
 
 
 def configuration(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
-    if faults := list(_faults(sites)):
+    if faults := list(_list_config_faults(sites)):
         return failed(
             Check.CONFIGURATION, faults, f"fix the problem on that node; run `dwd check-config` of {target} for details"
         )
-    if unasked := [one.node for one in sites if one.fitness is None]:
-        return passed(Check.CONFIGURATION, f"not checked: could not run {target} on {first_few(unasked)}")
+    if unchecked := [site.node for site in sites if site.fitness is None]:
+        return passed(Check.CONFIGURATION, f"not checked: could not run {target} on {first_few(unchecked)}")
     return passed(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")
 
 
-def _faults(sites: Sequence[NodeInspection]) -> Iterator[str]:
-    for one in sites:
-        if one.silence and one.installation:  # the others block `installed`
-            yield f"could not check {one.node}: {one.silence}"
-        yield from (f"{one.node}: {fault}" for fault in (one.fitness.faults if one.fitness else ()))
+def _list_config_faults(sites: Sequence[NodeInspection]) -> Iterator[str]:
+    for site in sites:
+        if site.silence and site.installation:  # the others block `installed`
+            yield f"could not check {site.node}: {site.silence}"
+        yield from (f"{site.node}: {fault}" for fault in (site.fitness.faults if site.fitness else ()))

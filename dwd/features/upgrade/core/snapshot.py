@@ -20,7 +20,7 @@ class NodeSnapshot:
     release: str = ""
     uptime_seconds: float = 0.0
     memory_bytes: int = 0
-    """Of its largest process. A sum would count more workers as more usage."""
+    """The memory of the node's largest process. A sum would penalize nodes with more workers."""
     child_failure: str = ""
     child_failure_age_seconds: float = 0.0
     leads: frozenset[GroupId] = frozenset()
@@ -67,14 +67,14 @@ class ClusterSnapshot:
     """The number of blocks with a missing or misplaced fragment, or None if a shard did not report."""
 
     def silent(self) -> list[str]:
-        return [one.name for one in self.nodes.values() if not one.answers]
+        return [node.name for node in self.nodes.values() if not node.answers]
 
     def leaderless(self) -> str:
-        names = [group_name(group) for group, told in self.groups.items() if told is None]
+        names = [group_name(group) for group, state in self.groups.items() if state is None]
         return f"no leader for {first_few(names)}" if names else ""
 
     def commits(self) -> dict[GroupId, int]:
-        return {group: told.commit for group, told in self.groups.items() if told is not None}
+        return {group: state.commit for group, state in self.groups.items() if state is not None}
 
 
 def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[GroupId, int]) -> str:
@@ -88,8 +88,8 @@ def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[
         return node.faults[0]
     behind = [
         group_name(group)
-        for group, told in snapshot.groups.items()
-        if told is not None and node.name in told.members and node.applied.get(group, -1) < marks.get(group, 0)
+        for group, state in snapshot.groups.items()
+        if state is not None and node.name in state.members and node.applied.get(group, -1) < marks.get(group, 0)
     ]
     return snapshot.leaderless() or (f"{node.name} is behind in {first_few(behind)}" if behind else "")
 
@@ -104,8 +104,8 @@ def not_redundant(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
 def no_quorum(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
     """Returns which groups would lose their quorum without these nodes, or an empty string."""
     stopped = []
-    for group, told in snapshot.groups.items():
-        voters = told.members - told.learners if told else frozenset[str]()
+    for group, state in snapshot.groups.items():
+        voters = state.members - state.learners if state else frozenset[str]()
         left = sum(name not in going and group in snapshot.nodes[name].applied for name in voters)
         if voters and 2 * left <= len(voters):
             stopped.append(group_name(group))

@@ -16,8 +16,8 @@ from dwd.base.units import counted, first_few, format_time
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
 from dwd.meta.core.control.job_rows import JobRow, JobState
 
-_GO_ON = "dwctl upgrade resume"
-_GO_ON_OR_BACK = f"{_GO_ON}, or dwctl upgrade rollback"
+_RESUME = "dwctl upgrade resume"
+_RESUME_OR_ROLLBACK = f"{_RESUME}, or dwctl upgrade rollback"
 _FINALIZE = "dwctl upgrade finalize"
 
 
@@ -25,7 +25,7 @@ class Waits(StrEnum):
     """What an upgrade waits for."""
 
     NOTHING = "nothing"
-    """It is over, or there is none."""
+    """The upgrade has finished, or none exists."""
     ITSELF = "itself"
     """A job is working on it, or a timer will finalize it."""
     OPERATOR = "operator"
@@ -55,12 +55,12 @@ def upgrade_status(
     if upgrade is not None and upgrade.is_open:
         if upgrade.phase is Phase.UPGRADED and job is None and Release.parse(upgrade.source) in running:
             summary = f"every node was upgraded to {upgrade.order.target}, but some now run {upgrade.source}"
-            return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=_GO_ON_OR_BACK)
-        return _open(upgrade, job)
+            return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=_RESUME_OR_ROLLBACK)
+        return _describe_open_upgrade(upgrade, job)
     if job is not None:
         paused = job.state is JobState.PAUSED
         summary = f"{job_name(job.job)} ({job.kind}) is {job.state.name.lower()}"
-        return UpgradeStatus(summary=summary, waits=Waits.OPERATOR if paused else Waits.ITSELF, next=_GO_ON * paused)
+        return UpgradeStatus(summary=summary, waits=Waits.OPERATOR if paused else Waits.ITSELF, next=_RESUME * paused)
     releases = sorted(set(running))
     if len(releases) > 1:
         summary = f"the nodes run {first_few(releases)}, and no upgrade is in progress"
@@ -73,7 +73,7 @@ def upgrade_status(
 
 
 def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Description]) -> str:
-    """Says what a rollback of the newest upgrade would do at that active version. It checks no node or data."""
+    """Describes what a rollback of the newest upgrade would do at version `active`. Checks no nodes or data."""
     if upgrade.going_back or upgrade.phase is Phase.ROLLED_BACK:
         return ""
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
@@ -82,41 +82,41 @@ def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Descri
             "the upgrade"
         )
     source = Release.parse(upgrade.source).series
-    earlier = next((one.version for one in SERIES if one.name == source), active)
-    applied = [one for one in migrations if earlier < one.version <= active]
-    if final := next((one for one in applied if one.irreversible), None):
-        return (
-            f"closed: {final} cannot be undone; to return to {upgrade.source}, restore a backup from before the upgrade"
-        )
+    earlier = next((series.version for series in SERIES if series.name == source), active)
+    applied = [migration for migration in migrations if earlier < migration.version <= active]
+    if irreversible := next((migration for migration in applied if migration.irreversible), None):
+        return f"closed: {irreversible} cannot be undone; to return to {upgrade.source}, restore a backup from before the upgrade"
     undoing = f"reverts {counted(len(applied), 'migration')} and " if applied else ""
     return f"open: a rollback {undoing}returns to {upgrade.source}, keeping all objects written since the upgrade"
 
 
-def _open(upgrade: Upgrade, job: JobRow | None) -> UpgradeStatus:
+def _describe_open_upgrade(upgrade: Upgrade, job: JobRow | None) -> UpgradeStatus:
     name, phase = f"the upgrade from {upgrade.source} to {upgrade.order.target}", upgrade.phase
     if phase is Phase.STOPPED and job is None:
-        what = f"the rollback to {upgrade.source}" if upgrade.going_back else name
-        way_on = _GO_ON if upgrade.going_back else _GO_ON_OR_BACK
-        return UpgradeStatus(summary=f"{what} has stopped: {upgrade.reason}", waits=Waits.OPERATOR, next=way_on)
+        subject = f"the rollback to {upgrade.source}" if upgrade.going_back else name
+        next_command = _RESUME if upgrade.going_back else _RESUME_OR_ROLLBACK
+        return UpgradeStatus(
+            summary=f"{subject} has stopped: {upgrade.reason}", waits=Waits.OPERATOR, next=next_command
+        )
     if phase is Phase.UPGRADED and job is None:
         due = None if upgrade.auto_finalize_refusal else upgrade.finalize_unix_ms
-        outlook = f"will be finalized at {format_time(due)}" if due else _not_finalized(upgrade)
+        outlook = f"will be finalized at {format_time(due)}" if due else _explain_not_finalized(upgrade)
         return UpgradeStatus(
             summary=f"{name} is complete on every node and {outlook}",
             waits=Waits.ITSELF if due else Waits.FINALIZING,
             next=f"{_FINALIZE}, or dwctl upgrade rollback",
             since_unix_ms=None if due else upgrade.phase_unix_ms,
         )
-    doing, way_on = {
-        Phase.CANARY: (f"is testing the canary {upgrade.canary}", _GO_ON_OR_BACK),
-        Phase.ROLLING: ("is rolling out", _GO_ON_OR_BACK),
-        Phase.ROLLING_BACK: ("is being rolled back", _GO_ON),
-        Phase.FINALIZING: ("is being finalized", _GO_ON if job else _FINALIZE),
-    }.get(phase, ("is resuming", _GO_ON))
-    return _driven(name, doing, job, way_on)
+    activity, next_command = {
+        Phase.CANARY: (f"is testing the canary {upgrade.canary}", _RESUME_OR_ROLLBACK),
+        Phase.ROLLING: ("is rolling out", _RESUME_OR_ROLLBACK),
+        Phase.ROLLING_BACK: ("is being rolled back", _RESUME),
+        Phase.FINALIZING: ("is being finalized", _RESUME if job else _FINALIZE),
+    }.get(phase, ("is resuming", _RESUME))
+    return _describe_activity(name, activity, job, next_command)
 
 
-def _not_finalized(upgrade: Upgrade) -> str:
+def _explain_not_finalized(upgrade: Upgrade) -> str:
     if upgrade.auto_finalize_refusal:
         return f"cannot be finalized automatically: {upgrade.auto_finalize_refusal}"
     if upgrade.auto_finalize_job:
@@ -124,9 +124,11 @@ def _not_finalized(upgrade: Upgrade) -> str:
     return "is not finalized"
 
 
-def _driven(name: str, doing: str, job: JobRow | None, way_on: str) -> UpgradeStatus:
+def _describe_activity(name: str, activity: str, job: JobRow | None, next_command: str) -> UpgradeStatus:
     if job is None:
-        return UpgradeStatus(summary=f"{name} {doing}, but has no running job", waits=Waits.OPERATOR, next=way_on)
+        return UpgradeStatus(
+            summary=f"{name} {activity}, but has no running job", waits=Waits.OPERATOR, next=next_command
+        )
     if job.state is JobState.PAUSED:
-        return UpgradeStatus(summary=f"{name} {doing}, but is paused", waits=Waits.OPERATOR, next=way_on)
-    return UpgradeStatus(summary=f"{name} {doing}", waits=Waits.ITSELF, next=f"dwctl job watch {job_name(job.job)}")
+        return UpgradeStatus(summary=f"{name} {activity}, but is paused", waits=Waits.OPERATOR, next=next_command)
+    return UpgradeStatus(summary=f"{name} {activity}", waits=Waits.ITSELF, next=f"dwctl job watch {job_name(job.job)}")

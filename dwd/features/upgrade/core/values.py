@@ -29,7 +29,7 @@ class Method(StrEnum):
 
 
 class OnFailure(StrEnum):
-    """What follows when a node after the canary fails its verification. A canary that fails always goes back."""
+    """What to do when a node after the canary fails verification. A failed canary is always rolled back."""
 
     STOP = "stop"
     ROLLBACK = "rollback"
@@ -41,7 +41,7 @@ class Phase(StrEnum):
     STOPPED = "stopped"
     """It waits for an operator to resume it or roll it back."""
     UPGRADED = "upgraded"
-    """Every node runs the new release, and the way back is open."""
+    """Every node runs the new release, and a rollback is still possible."""
     FINALIZING = "finalizing"
     FINALIZED = "finalized"
     ROLLING_BACK = "rolling back"
@@ -63,7 +63,7 @@ class UpgradeSpec:
     waived: tuple[str, ...] = ()
     """The names of the pre-flight checks that may fail."""
     at_once: int | None = None
-    """At most so many nodes are away together. The survival goals may allow fewer."""
+    """The maximum number of nodes that are down together. The survival goals may allow fewer."""
     leave_seconds: int = LEAVE_SECONDS
     """How long load balancers get to notice that a node is about to stop."""
 
@@ -86,16 +86,18 @@ class Straggler:
 
     node: str
     switched_unix_ms: int | None = None
-    """As its supervisor told it then. Any later switch ends the order, so that it cannot undo an operator's."""
+    """The last switch time that the supervisor reported. A later switch cancels this one, so an operator's is never
+    undone.
+    """
     ordered: bool = False
     """The switch is known to have been ordered."""
     tries: int = 0
-    """How often it has called a hook. With a supervisor nothing is counted."""
+    """The number of hook calls so far. Switches through a supervisor are not counted."""
 
 
 @frozen
 class Upgrade:
-    """One upgrade, from its start until it is finalised or rolled back."""
+    """One upgrade, from its start until it is finalized or rolled back."""
 
     number: int
     order: UpgradeSpec
@@ -109,46 +111,46 @@ class Upgrade:
     phase_unix_ms: int = 0
     """When it entered its phase."""
     reason: str = ""
-    """Why it stopped or went back."""
+    """Why the upgrade stopped or was rolled back."""
     canary: str = ""
     soaked: str = ""
     """What the soak showed. It is empty until the canary has passed."""
     going_back: bool = False
-    """A rollback has begun. If the upgrade is stopped, resuming goes on with that."""
+    """True once a rollback has begun. Resuming a stopped upgrade then continues the rollback."""
     lowering: bool = False
-    """A rollback after finalising has yet to bring the active version down."""
+    """True while a rollback after finalization still has to lower the active version."""
     judged_since: int = 0
     """The SLOs are judged from this minute on, in Unix seconds."""
     straggler: Straggler | None = None
     auto_finalize_job: int = 0
     auto_finalize_refusal: str = ""
-    """Why that job could not be started when it was last tried."""
+    """Why the automatic finalize job could not start on the last attempt."""
 
     @property
     def is_patch(self) -> bool:
-        """A patch changes no version, so there is nothing to finalise."""
+        """True if the upgrade stays within one series, so there is nothing to finalize."""
         return Release.parse(self.source).series == Release.parse(self.order.target).series
 
     @property
     def is_open(self) -> bool:
-        """No other upgrade begins while this one is open."""
+        """True while the upgrade is unfinished, which prevents another from starting."""
         return self.phase not in {Phase.FINALIZED, Phase.ROLLED_BACK} and not (
             self.phase is Phase.UPGRADED and self.is_patch
         )
 
     @property
     def finalize_unix_ms(self) -> int | None:
-        """When it is due to be finalised by itself, if it is."""
+        """When automatic finalization is due, or None if it is not scheduled."""
         seconds = self.order.auto_finalize_seconds
         due = self.phase is Phase.UPGRADED and self.is_open and not self.auto_finalize_job
         return self.phase_unix_ms + 1000 * seconds if due and seconds is not None else None
 
 
 class Stage(StrEnum):
-    """How far one node is. The stages follow each other in this order, unless the node fails."""
+    """The progress of one node. The stages follow each other in this order, unless the node fails."""
 
     LEAVING = "leaving"
-    """It hands over what it leads, and leaves the load balancers."""
+    """The node transfers its leaderships and leaves the load balancers."""
     SWITCHING = "switching"
     """It drains its connections, stops, and starts with the other release."""
     CATCHING_UP = "catching up"
@@ -163,16 +165,16 @@ class NodeUpgrade:
     """One node's change of release. An upgrade keeps the latest of each node in each direction."""
 
     node: str
-    """Its name."""
+    """The node's name."""
     release: str
-    """What it changes to."""
+    """The release that the node switches to."""
     back: bool = False
     stage: Stage = Stage.LEAVING
     began_unix_ms: int = 0
     stage_unix_ms: int = 0
     """When it entered its stage."""
     took_ms: Mapping[str, int] = field(default_factory=dict)
-    """How long each stage took that is over, by its name."""
+    """The duration of each completed stage, keyed by stage name."""
     reason: str = ""
     """Why it failed."""
     job: int = 0
@@ -180,11 +182,11 @@ class NodeUpgrade:
     switched_unix_ms: int | None = None
     """As its supervisor told it before the switch. Once that has changed, the switch is not ordered again."""
     crashes_before: int | None = None
-    """The crashes that a node had when it was tried again on the release. Only further ones count."""
+    """The node's crash count when the release was retried. Only later crashes count."""
     short_before: int = 0
-    """So many blocks lacked fragments before it left."""
+    """The number of blocks that lacked fragments before the node left."""
     tries: int = 0
-    """So many runners have set about calling a hook for it."""
+    """The number of job runners that have started a hook call for the node."""
 
     @property
     def under_way(self) -> bool:

@@ -1,4 +1,4 @@
-"""Decides which nodes change their release next. A wave is the nodes that are away together.
+"""Decides which nodes change their release next. A wave is a set of nodes that restart together.
 
 The order is decided anew before each wave, because leaderships move:
 
@@ -21,21 +21,22 @@ from dwd.features.upgrade.core.arguments import AT_ONCE_MAX
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 
 SHARE_MAX = 3
-"""One node in so many may be away. Those that stay get at most half as many clients again."""
+"""At most one node in this many may be down, so the others get at most 50 % more clients."""
 
 
 def choose_canary(snapshot: ClusterSnapshot, target: str, *, wanted: str, sequence: Sequence[str] | None) -> str:
-    """A node that runs the target already is the canary. `sequence` is the only order that a platform allows.
+    """Chooses the canary, preferring a node that already runs the target. `sequence` is the order that the platform
+    requires, if any.
 
     Raises InvalidArgument where the `wanted` node cannot be the canary.
     """
-    nodes = sorted(snapshot.nodes.values(), key=lambda one: natural(one.name))
-    ahead = [one.name for one in nodes if one.release == target]
+    nodes = sorted(snapshot.nodes.values(), key=lambda node: natural(node.name))
+    ahead = [node.name for node in nodes if node.release == target]
     possible = ahead or (sequence[:1] if sequence else [])
     if wanted and possible and wanted not in possible:
         why = f"{ahead[0]} already runs {target}" if ahead else f"the platform upgrades {possible[0]} first"
         raise InvalidArgument("upgrade.canary", f"{wanted} cannot be the canary: {why}", hint="omit the canary")
-    return wanted or (possible[0] if possible else min(nodes, key=lambda one: one.leads_control).name)
+    return wanted or (possible[0] if possible else min(nodes, key=lambda node: node.leads_control).name)
 
 
 def next_wave(
@@ -46,14 +47,14 @@ def next_wave(
     at_once: int | None,
     sequence: Sequence[str] | None,
 ) -> list[NodeSnapshot]:
-    """Returns the next of the pending nodes, of which there is at least one. Any beginning of it is a wave too."""
+    """Returns the next wave from `pending`, which must not be empty. Any prefix of the result is also a valid wave."""
     if sequence is not None:
         return [snapshot.nodes[min(pending, key=sequence.index)]]
-    first, *others = _ordered(snapshot, pending)
-    most = min(at_once or AT_ONCE_MAX, max(1, len(snapshot.nodes) // SHARE_MAX))
+    first, *others = _sort_pending(snapshot, pending)
+    size_max = min(at_once or AT_ONCE_MAX, max(1, len(snapshot.nodes) // SHARE_MAX))
     domain = node_domain(first.row, goal)
-    mates = [one for one in others if node_domain(one.row, goal) == domain and not one.leads_control]
-    return [first, *mates][:most]
+    same_domain = [node for node in others if node_domain(node.row, goal) == domain and not node.leads_control]
+    return [first, *same_domain][:size_max]
 
 
 def forecast(
@@ -68,17 +69,24 @@ def forecast(
     left = set(pending)
     while left:
         wave = next_wave(snapshot, left, goal=goal, at_once=at_once, sequence=sequence)
-        left.difference_update(one.name for one in wave)
+        left.difference_update(node.name for node in wave)
         yield wave
 
 
-def _ordered(snapshot: ClusterSnapshot, pending: Collection[str]) -> list[NodeSnapshot]:
+def _sort_pending(snapshot: ClusterSnapshot, pending: Collection[str]) -> list[NodeSnapshot]:
     nodes = [snapshot.nodes[name] for name in pending]
-    begun = {one.row.domain.zone for one in snapshot.nodes.values() if one.name not in pending}
-    last = {one.row.domain.zone for one in nodes if one.leads_control}
+    started_zones = {node.row.domain.zone for node in snapshot.nodes.values() if node.name not in pending}
+    leader_zones = {node.row.domain.zone for node in nodes if node.leads_control}
 
     def rank(node: NodeSnapshot) -> tuple[bool, bool, str, bool, int, str]:
         zone = node.row.domain.zone
-        return zone in last, zone not in begun, natural(zone), node.leads_control, len(node.leads), natural(node.name)
+        return (
+            zone in leader_zones,
+            zone not in started_zones,
+            natural(zone),
+            node.leads_control,
+            len(node.leads),
+            natural(node.name),
+        )
 
     return sorted(nodes, key=rank)
