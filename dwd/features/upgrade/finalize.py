@@ -151,7 +151,7 @@ class FinalizeKind:
         return upgrade
 
     async def _require_ready(self) -> int:
-        """Returns control's version. Once that is raised, a node that is down keeps nothing waiting."""
+        """Returns the active version. Requires all nodes to be ready, unless it is already raised."""
         active = (await self._engine.ledger(CONTROL_GROUP)).version
         if active < self._engine.newest:
             await self._engine.require_ready()

@@ -1,8 +1,8 @@
-"""Changes the binary of a node by a program of the operator's, which the node that runs the job calls:
+"""Switches a node's binary by calling an operator-supplied program on the node that runs the job:
 
     HOOK NODE RELEASE HOST
 
-It ends with 0 once the switch will happen whoever dies, and with 75 to be called again. Anything else fails the node.
+It exits with 0 once the switch will survive any crash, or with 75 to request a retry. Anything else fails the node.
 It has to do nothing where the node runs that release already. No word holds a blank or begins with a dash.
 After the time in the variable SWITCH_EXPIRES (Unix seconds), it should switch nothing and end with 75.
 """
@@ -30,9 +30,9 @@ from dwd.meta.core.control.rows import NodeRow
 from dwd.runtime.processes import ended
 
 RUN_SECONDS = 300.0
-_PASSED_ON = ("PATH", "HOME", "LANG", "USER")
-"""The daemon's other variables may hold secrets, and its socket to systemd is its own."""
-_PLAIN = re.compile(r"[\w:][\w.:%-]*", re.ASCII)
+_INHERITED_VARIABLES = ("PATH", "HOME", "LANG", "USER")
+"""The variables that the hook inherits. Others may hold secrets or the daemon's systemd socket."""
+_SAFE_ARGUMENT = re.compile(r"[\w:][\w.:%-]*", re.ASCII)
 """A node chooses its own name and address. A hook may pass them to ssh, which reads options and runs a shell."""
 
 _log = structlog.get_logger("dwd.upgrade")
@@ -45,45 +45,45 @@ class HookSwitcher:
         self._program, self._clock, self._seconds = program, clock, seconds
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> None:
-        """Any order will do."""
+        """Returns None, because a hook can switch nodes in any order."""
 
     async def look(self, node: NodeRow) -> None:
-        """Only the daemon can tell what it runs."""
+        """Returns None, because only the daemon can report its release."""
 
     async def examine(self, node: NodeRow, release: Release) -> None:
-        """The release is not there before the hook installs it."""
+        """Returns None, because the release is unavailable until the hook installs it."""
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
-        """What the program prints goes to this node's log only, for every operator may read the reason of a failure."""
+        """Runs the hook. Its output goes only to this node's log, because every operator can read failure reasons."""
         host = node.addresses.grpc.rpartition(":")[0].strip("[]")
-        if not (_PLAIN.fullmatch(node.name) and _PLAIN.fullmatch(host)):
+        if not (_SAFE_ARGUMENT.fullmatch(node.name) and _SAFE_ARGUMENT.fullmatch(host)):
             hint = "use only letters, digits and `._:%-`, or switch that node manually"
             raise Conflict("upgrade.hook_refused", "the node's name or host is not safe to pass to a hook", hint=hint)
         expires = int(self._clock.unix_ms() / 1000 + SWITCH_VALID_SECONDS)
         await confirm()
         try:
-            code, said = await self._run(str(self._program), node.name, str(release), host, expires=expires)
+            code, output = await self._run(str(self._program), node.name, str(release), host, expires=expires)
         except TimeoutError:
-            raise _failed(f"timed out after {self._seconds:g} s") from None
+            raise _make_hook_error(f"timed out after {self._seconds:g} s") from None
         except OSError as error:
-            raise _failed(f"cannot be run: {error.strerror}") from None
-        _log.info("upgrade hook finished", node=node.name, release=str(release), code=code, said=said)
+            raise _make_hook_error(f"cannot be run: {error.strerror}") from None
+        _log.info("upgrade hook finished", node=node.name, release=str(release), code=code, said=output)
         if code == os.EX_TEMPFAIL:
             raise Unavailable("upgrade.hook_busy", "the hook requested a retry")
         if code:
-            raise _failed(f"exited with status {code}")
+            raise _make_hook_error(f"exited with status {code}")
 
     async def _run(self, *words: str, expires: int) -> tuple[int, str]:
         """Returns the exit code and the end of the output.
 
-        A runner that stops leaves the program running: it may be what stops this daemon, and has yet to start it.
+        A runner that stops leaves the program running: the program may have stopped this daemon and must restart it.
         """
-        environment = {name: os.environ[name] for name in _PASSED_ON if name in os.environ}
+        environment = {name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ}
         environment["SWITCH_EXPIRES"] = str(expires)
         with tempfile.TemporaryFile() as out:
             if self._clock.unix_ms() >= expires * 1000:
                 raise Unavailable("upgrade.request_expired", "the request expired before the hook was started")
-            # The loop's own way would fork the daemon, with gRPC's threads at work.
+            # The event loop's subprocess API would fork the daemon while gRPC threads are running.
             child = subprocess.Popen(  # noqa: ASYNC220, S603 - dwd.toml names the program, and no shell reads the words
                 words, env=environment, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True
             )
@@ -99,5 +99,5 @@ class HookSwitcher:
             return code, out.read(KIB).decode(errors="replace").strip()
 
 
-def _failed(how: str) -> Conflict:
+def _make_hook_error(how: str) -> Conflict:
     return Conflict("upgrade.hook_failed", f"the hook {how}", hint="see the log of the node that ran the job")

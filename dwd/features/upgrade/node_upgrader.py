@@ -127,57 +127,59 @@ class NodeUpgrader:
 
     async def finish(self, passages: Sequence[NodeUpgrade]) -> None:
         """Waits until each node is done, has failed or was removed."""
-        self._waiting, self._wave = {}, {one.node for one in passages}
+        self._waiting, self._wave = {}, {progress.node for progress in passages}
         while passages:
             snapshot = await self._context.cluster.snapshot()
-            passages = [one for one in passages if one.under_way and one.node in snapshot.nodes]
-            if any(one.stage is Stage.LEAVING for one in passages):
+            passages = [progress for progress in passages if progress.under_way and progress.node in snapshot.nodes]
+            if any(progress.stage is Stage.LEAVING for progress in passages):
                 passages = await self._leave(passages, snapshot)
                 continue
-            moved = [await self._advance(one, snapshot) for one in passages]
+            moved = [await self._advance(progress, snapshot) for progress in passages]
             passages = [passage for passage, _ in moved]
             if blockers := [blocker for _, blocker in moved if blocker]:
                 await self._job.report(blocker="; ".join(blockers))
-                in_stage_ms = self._clock.unix_ms() - max(one.stage_unix_ms for one in passages)
+                in_stage_ms = self._clock.unix_ms() - max(progress.stage_unix_ms for progress in passages)
                 await self._job.wait(poll_seconds(snapshot, in_stage_ms / 1000))
 
     async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
         return await self._enter(passage, Stage.FAILED, reason)
 
     async def later_fault(self, passage: NodeUpgrade, node: NodeSnapshot) -> str:
-        """Returns how a node that is done has crashed on its new release, or nothing."""
+        """Describes how an upgraded node has crashed on its new release, or returns an empty string."""
         now_ms = self._clock.unix_ms()
         if node.child_failure and node.child_failure_age_seconds * 1000 <= now_ms - passage.began_unix_ms:
             return f"its {node.child_failure}"
         has_restarted = node.uptime_seconds * 1000 < now_ms - passage.stage_unix_ms
-        return _fault(passage, await self._look(node)) if has_restarted else ""
+        return _find_fault(passage, await self._look(node)) if has_restarted else ""
 
     async def _leave(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
-        names = [one.node for one in passages if one.stage is Stage.LEAVING]
+        names = [passage.node for passage in passages if passage.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]
         await announce(self._context, self._job, going, self.release)
         if len(snapshot.nodes) > 1:
-            noticed = self._clock.monotonic() + self._upgrade.order.leave_seconds
+            leave_deadline = self._clock.monotonic() + self._upgrade.order.leave_seconds
             await self._job.report(blocker=f"leaders and clients to move off {first_few(names)}")
             await self._context.cluster.hand_over(self._job, going)
-            await self._job.wait(max(0.0, noticed - self._clock.monotonic()))
-        return [await self._enter(one, Stage.SWITCHING) if one.node in names else one for one in passages]
+            await self._job.wait(max(0.0, leave_deadline - self._clock.monotonic()))
+        return [
+            await self._enter(passage, Stage.SWITCHING) if passage.node in names else passage for passage in passages
+        ]
 
     async def _advance(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> tuple[NodeUpgrade, str]:
         """Returns the updated node upgrade, and what it waits for if its stage did not change."""
         node, now = snapshot.nodes[passage.node], self._clock.monotonic()
         waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
         installation = await self._look(node)
-        if fault := _fault(passage, installation):
+        if fault := _find_fault(passage, installation):
             return await self.fail(passage, fault), ""
         if passage.stage is Stage.SWITCHING:
-            blocker, lasts = await self._switch(passage, snapshot, installation, waiting)
-            if lasts:
+            blocker, is_permanent = await self._switch(passage, snapshot, installation, waiting)
+            if is_permanent:
                 return await self.fail(passage, blocker), ""
         else:
-            blocker = self._unverified(passage, snapshot, waiting)
+            blocker = self._find_blocker(passage, snapshot, waiting)
         if not blocker:
-            return await self._go_on(passage, snapshot), ""
+            return await self._enter_next_stage(passage, snapshot), ""
         if now - waiting.since > PATIENCE_SECONDS:
             return await self.fail(passage, f"timed out after {format_duration(PATIENCE_SECONDS)}: {blocker}"), ""
         return passage, blocker
@@ -193,8 +195,8 @@ class NodeUpgrader:
         if chosen != self.release and not waiting.ordered:
             if self._upgrade.order.method is Method.HOOK and not waiting.counted:
                 return await self._count_try(passage, waiting)
-            wave = [one for name, one in snapshot.nodes.items() if name in self._wave]
-            gone = [one.name for one in wave if one.release in {"", self.release}]
+            wave = [member for name, member in snapshot.nodes.items() if name in self._wave]
+            gone = [member.name for member in wave if member.release in {"", self.release}]
             if not node.is_down and (holdup := await self._holdup(snapshot, wave, gone)):
                 return holdup, False
             try:
@@ -213,7 +215,10 @@ class NodeUpgrader:
             raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
 
     async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
-        """Returns as `_switch` does. The request waits for the next poll, since a node may fail during this write."""
+        """Records one hook attempt, and returns the same pair as `_switch`.
+
+        The switch request waits for the next poll, because a node may fail during this write.
+        """
         if passage.tries >= HOOK_TRIES_MAX:
             return (
                 f"the job was interrupted {passage.tries} times before the switch; check whether the hook stops "
@@ -223,16 +228,16 @@ class NodeUpgrader:
         waiting.counted = True
         return f"the hook has not switched {passage.node} yet", False
 
-    def _unverified(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
+    def _find_blocker(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
         if passage.stage is Stage.HEALING:
             self._note_progress(waiting, snapshot.short)
             return not_redundant(snapshot, passage.short_before) if self._heals else ""
         node = snapshot.nodes[passage.node]
         waiting.marks = snapshot.commits() | waiting.marks
-        self._note_progress(waiting, _entries_left(node, waiting.marks))
+        self._note_progress(waiting, _count_entries_left(node, waiting.marks))
         return not_caught_up(snapshot, node, waiting.marks)
 
-    async def _go_on(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
+    async def _enter_next_stage(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
         node = snapshot.nodes[passage.node]
         if passage.stage is Stage.SWITCHING:
             # Under load a follower is always behind the current commit indexes, so the next poll compares with these.
@@ -269,7 +274,7 @@ class NodeUpgrader:
         return passage
 
 
-def _fault(passage: NodeUpgrade, installation: Installation | None) -> str:
+def _find_fault(passage: NodeUpgrade, installation: Installation | None) -> str:
     """Returns why the node cannot complete, based on what its supervisor has seen since this switch."""
     if installation is None or passage.switched_unix_ms is None:
         return ""
@@ -281,16 +286,20 @@ def _fault(passage: NodeUpgrade, installation: Installation | None) -> str:
     return f"it has crashed {installation.crashes} times" if installation.crashes >= CRASHES_MAX else ""
 
 
-def _entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
+def _count_entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
     return sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items()) if node.answers else None
 
 
 async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
-    """The only node of a cluster has nobody to fail over to."""
+    """Publishes the restart notices for the nodes. A single-node cluster gets no failover notice."""
     topology, now_ms = await context.meta.read(GetTopology(), deadline=context.deadline()), context.clock.unix_ms()
     notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"switching to {release}", asked_ms=now_ms)
     for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):
-        others = {node for node, one in absences(topology, kind).items() if one.notice.by != BY and one.holds(now_ms)}
+        others = {
+            node
+            for node, absence in absences(topology, kind).items()
+            if absence.notice.by != BY and absence.holds(now_ms)
+        }
         for node in nodes:
             if node not in others:
                 await job.control(announcement(kind, node, notice))
@@ -300,10 +309,10 @@ async def withdraw(context: UpgradeContext, job: RunningJob, *, node: NodeId | N
     """Withdraws the notices about one node, or about all. With `own`, those of other jobs stay."""
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     for kind in reversed(_KINDS):
-        for one in absences(topology, kind).values():
-            if one.notice.by == BY and node in {None, one.node} and (one.notice.job == job.id or not own):
+        for absence in absences(topology, kind).values():
+            if absence.notice.by == BY and node in {None, absence.node} and (absence.notice.job == job.id or not own):
                 try:
-                    await job.control(one.withdrawal())
+                    await job.control(absence.withdrawal())
                 except Conflict as error:
                     if error.code != "meta.setting_changed":  # it has run out, or somebody has replaced it
                         raise

@@ -37,15 +37,15 @@ class Switcher(Protocol):
         ...
 
     async def look(self, node: NodeRow) -> Installation | None:
-        """Works while the daemon is down. Returns None where only the daemon can tell what it runs."""
+        """Returns the node's installation, even while its daemon is down, or None if only the daemon knows it."""
         ...
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness | None:
-        """Asks the release whether it could run on the node, and changes nothing. None where it cannot be asked."""
+        """Checks whether the release could run on the node, without changes. Returns None if it cannot check."""
         ...
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
-        """Has the daemon stopped in good order and the release started. Returns once that will happen whoever dies.
+        """Requests a graceful restart into the release. Returns once the request will survive any crash.
 
         It does nothing where the release is active already. It calls `confirm` just before it acts, and passes its
         errors on. The request's expiry or precondition is fixed before that call, so a stall cannot extend it.
@@ -54,10 +54,10 @@ class Switcher(Protocol):
 
 
 class Cluster(Protocol):
-    """What is seen of the running cluster, and how its leaderships are moved. Every call has a deadline."""
+    """Observes the running cluster and transfers its leaderships. Every call has a deadline."""
 
     async def snapshot(self) -> ClusterSnapshot:
-        """Asks every daemon. One that is silent raises nothing."""
+        """Queries every daemon. An unresponsive daemon does not cause an error."""
         ...
 
     def weakest_goal(self) -> Goal:
@@ -65,19 +65,19 @@ class Cluster(Protocol):
         ...
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
-        """Returns why the rest could not carry on without these nodes. Force leaves only quorums and readable data."""
+        """Returns why the cluster cannot spare these nodes. With `forced`, only quorum and readability count."""
         ...
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
-        """Moves what the nodes lead to others, as far as anybody takes it."""
+        """Transfers the nodes' leaderships to other nodes, where possible."""
         ...
 
     async def served(self, seconds: int) -> tuple[Served, ...]:
-        """Returns how the nodes that answer have served clients in the last seconds."""
+        """Returns the request statistics of the responding nodes for the last `seconds`."""
         ...
 
     async def burns(self, since: int) -> tuple[Burn, ...]:
-        """Returns how the objectives have fared of late, but not before that minute in Unix seconds."""
+        """Returns the recent SLO burn rates, ignoring data before `since` (Unix seconds)."""
         ...
 
 
@@ -89,5 +89,5 @@ class Downgrader(Protocol):
         ...
 
     async def go_back(self, job: RunningJob, version: int) -> None:
-        """Lowers it. It may be run again, and the job's cursor is its own."""
+        """Lowers the active version. It is safe to repeat, and may use the job's cursor."""
         ...

@@ -49,7 +49,7 @@ class PostUpgradeWorker:
             if self._is_due(upgrade):
                 await self._finalize(upgrade)
             elif straggler := self._own(upgrade):
-                await self._go_back(upgrade, straggler)
+                await self._roll_back(upgrade, straggler)
         return Progress.IDLE
 
     def _is_due(self, upgrade: Upgrade) -> bool:
@@ -75,7 +75,7 @@ class PostUpgradeWorker:
             upgrade.number, lambda old: replace(old, auto_finalize_job=job, auto_finalize_refusal=""), fence=None
         )
 
-    async def _go_back(self, upgrade: Upgrade, straggler: Straggler) -> None:
+    async def _roll_back(self, upgrade: Upgrade, straggler: Straggler) -> None:
         """Switches this node back before recording it, so a crash repeats the switch and never skips it.
 
         The daemon may be stopped before it writes the record. If an operator later activates this release again, the
@@ -96,19 +96,19 @@ class PostUpgradeWorker:
         elif installation is None or straggler.switched_unix_ms in {None, installation.switched_unix_ms}:
             _log.info("this node is the last to be rolled back", release=upgrade.source)
             if installation is None:
-                await self._order_counted(upgrade, straggler, row)
+                await self._call_hook(upgrade, straggler, row)
             else:
                 await switcher.switch(row, Release.parse(upgrade.source))
-        await self._keep(upgrade, replace(straggler, ordered=True))
+        await self._save_straggler(upgrade, replace(straggler, ordered=True))
 
-    async def _order_counted(self, upgrade: Upgrade, straggler: Straggler, row: NodeRow) -> None:
-        """A hook that asks to be called again has not used up a try."""
-        await self._keep(upgrade, replace(straggler, tries=straggler.tries + 1))
+    async def _call_hook(self, upgrade: Upgrade, straggler: Straggler, row: NodeRow) -> None:
+        """Counts an attempt and calls the hook. The attempt is refunded if the hook requests a retry."""
+        await self._save_straggler(upgrade, replace(straggler, tries=straggler.tries + 1))
         try:
             await self._context.switcher(upgrade.order.method).switch(row, Release.parse(upgrade.source))
         except Unavailable:
-            await self._keep(upgrade, straggler)
+            await self._save_straggler(upgrade, straggler)
             raise
 
-    async def _keep(self, upgrade: Upgrade, straggler: Straggler) -> None:
+    async def _save_straggler(self, upgrade: Upgrade, straggler: Straggler) -> None:
         await self._store.change(upgrade.number, lambda old: replace(old, straggler=straggler), fence=None)

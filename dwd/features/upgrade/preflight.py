@@ -1,6 +1,6 @@
-"""Gathers what the pre-flight checks go by, from all sources at once. It changes nothing.
+"""Gathers the facts for the pre-flight checks from all sources concurrently, without changing anything.
 
-A source that fails or is late fails its own checks only. So an operator sees every blocker in one look.
+A failed or slow source fails only its own checks, so an operator sees every blocker at once.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ SOURCE_SECONDS = 30.0
 RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
 """The new release opens an image of each node's data in this time."""
 PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
-"""All checks together take no longer."""
+"""The time limit for all checks together."""
 AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
 ROUNDS = 8
 """Nodes are examined in so many rounds, so that most replicas of a group or a block are undisturbed."""
 TURN_SECONDS = 25.0
-"""Nodes that have not had their turn by then go together, for each may need all of EXAMINE_SECONDS."""
+"""Nodes still waiting after this time are examined together, because each may need all of EXAMINE_SECONDS."""
 
 
 class Vitals(Protocol):
-    """What only the daemons can tell. Every call has a deadline, and raises DwError."""
+    """Queries the daemons' status and disks. Every call has a deadline, and raises DwError."""
 
     async def status(self) -> tuple[list[Daemon], list[Credential]]: ...
 
@@ -54,7 +54,7 @@ class Vitals(Protocol):
 
 
 class Preflight:
-    """It holds no state."""
+    """Runs the pre-flight checks. It is stateless."""
 
     def __init__(self, *, survey: Survey, dr: DrContext, vitals: Vitals) -> None:
         self._survey, self._meta, self._dr, self._vitals = survey, survey.meta, dr, vitals
@@ -65,56 +65,60 @@ class Preflight:
         checks.check_waivers(spec.waived)
         rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
         parts = await asyncio.gather(
-            _within(SOURCE_SECONDS, self._daemons, Check.NODES, Check.CERTIFICATES),
-            _within(SOURCE_SECONDS, self._losses, Check.QUORUM, Check.SURVIVAL),
-            _within(SOURCE_SECONDS, partial(self._disks, rows), Check.DISK),
-            _within(SOURCE_SECONDS, self._backups, Check.BACKUPS),
-            _within(SOURCE_SECONDS, self._budgets, Check.ERROR_BUDGET),
+            _run_checks(SOURCE_SECONDS, self._check_daemons, Check.NODES, Check.CERTIFICATES),
+            _run_checks(SOURCE_SECONDS, self._check_survival, Check.QUORUM, Check.SURVIVAL),
+            _run_checks(SOURCE_SECONDS, partial(self._check_disks, rows), Check.DISK),
+            _run_checks(SOURCE_SECONDS, self._check_backups, Check.BACKUPS),
+            _run_checks(SOURCE_SECONDS, self._check_budgets, Check.ERROR_BUDGET),
         )
         # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
-        release = partial(self._release, target, rows, switcher, fetches=spec.method is Method.KUBERNETES)
-        tried = await _within(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
-        found = {one.check: one for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())]) for one in part}
-        return tuple(found[check] for check in Check)
+        release = partial(self._check_release, target, rows, switcher, fetches=spec.method is Method.KUBERNETES)
+        tried = await _run_checks(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
+        results = {
+            result.check: result
+            for part in (*parts, tried, [checks.jobs(self._meta.view.live_jobs())])
+            for result in part
+        }
+        return tuple(results[check] for check in Check)
 
-    async def _status(self) -> tuple[list[Daemon], list[Credential]]:
+    async def _read_status(self) -> tuple[list[Daemon], list[Credential]]:
         """Asks a second time if a node is silent, because a busy node can miss one short deadline."""
         daemons, credentials = await self._vitals.status()
-        if all(one.up for one in daemons):
+        if all(daemon.up for daemon in daemons):
             return daemons, credentials
         await asyncio.sleep(AGAIN_SECONDS)
         return await self._vitals.status()
 
-    async def _daemons(self) -> list[PreflightResult]:
-        daemons, credentials = await self._status()
+    async def _check_daemons(self) -> list[PreflightResult]:
+        daemons, credentials = await self._read_status()
         return [checks.nodes(daemons), checks.certificates(credentials)]
 
-    async def _losses(self) -> list[PreflightResult]:
+    async def _check_survival(self) -> list[PreflightResult]:
         assessor, aside = Assessor(self._survey), self._survey.aside
         picture = await assessor.picture()
-        verdicts = [one for page in self._meta.view.bucket_pages() for one in await assessor.verdicts(page)]
+        verdicts = [verdict for page in self._meta.view.bucket_pages() for verdict in await assessor.verdicts(page)]
         return [await aside(partial(checks.quorum, picture)), await aside(partial(checks.survival, picture, verdicts))]
 
-    async def _disks(self, rows: Sequence[NodeRow]) -> list[PreflightResult]:
-        found: dict[str, tuple[Disk, ...]] = dict.fromkeys((row.name for row in rows), ())
+    async def _check_disks(self, rows: Sequence[NodeRow]) -> list[PreflightResult]:
+        disks: dict[str, tuple[Disk, ...]] = dict.fromkeys((row.name for row in rows), ())
 
         async def ask(row: NodeRow) -> None:
-            found[row.name] = await self._vitals.disks(row.node)
+            disks[row.name] = await self._vitals.disks(row.node)
 
         await for_each_concurrent(rows, ask, at_once=ASKED_AT_ONCE)
-        return [checks.disk(found)]
+        return [checks.disk(disks)]
 
-    async def _backups(self) -> list[PreflightResult]:
-        found = [await status_of(self._dr, kept.name, kept.value) async for kept in policies(self._dr).each()]
-        return [checks.backups({one.name: one.rpo_seconds for one in found})]
+    async def _check_backups(self) -> list[PreflightResult]:
+        statuses = [await status_of(self._dr, record.name, record.value) async for record in policies(self._dr).each()]
+        return [checks.backups({status.name: status.rpo_seconds for status in statuses})]
 
-    async def _budgets(self) -> list[PreflightResult]:
+    async def _check_budgets(self) -> list[PreflightResult]:
         return [checks.error_budget(await SloReader(self._meta, self._survey.clock).current())]
 
-    async def _release(
+    async def _check_release(
         self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
     ) -> list[PreflightResult]:
-        daemons, _ = await self._status()
+        daemons, _ = await self._read_status()
         sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
         return [
             preflight.versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
@@ -126,26 +130,29 @@ class Preflight:
 async def inspect_nodes(
     rows: Sequence[NodeRow], target: Release, switcher: Switcher, *, fetches: bool
 ) -> list[NodeInspection]:
-    """A platform `fetches` a release when it is needed. Nothing has to be installed then, and no node waits."""
-    found: dict[str, NodeInspection] = {}
+    """Checks whether each node can run `target`.
+
+    With `fetches`, the platform downloads releases on demand, so nothing must be installed and no node waits.
+    """
+    inspections: dict[str, NodeInspection] = {}
     turns = asyncio.Semaphore(math.ceil(len(rows) / ROUNDS))
     latest = asyncio.get_running_loop().time() + TURN_SECONDS
 
     async def visit(row: NodeRow) -> None:
         if fetches:
-            found[row.name] = await _fetching_site(row, target, switcher)
+            inspections[row.name] = await _inspect_fetching_node(row, target, switcher)
             return
         with suppress(TimeoutError):
             async with asyncio.timeout_at(latest):
                 await turns.acquire()
-        found[row.name] = await _site(row, target, switcher)
+        inspections[row.name] = await _inspect_node(row, target, switcher)
         turns.release()
 
     await for_each_concurrent(rows, visit, at_once=ASKED_AT_ONCE)
-    return [found[row.name] for row in rows]
+    return [inspections[row.name] for row in rows]
 
 
-async def _site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
+async def _inspect_node(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
     installation = None
     try:
         installation = await switcher.look(row)
@@ -156,8 +163,8 @@ async def _site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspec
         return NodeInspection(node=row.name, installation=installation, silence=error.message)
 
 
-async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
-    """Asks again for as long as the release is being fetched, and then says what was still in the way."""
+async def _inspect_fetching_node(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
+    """Inspects a node, retrying while the release is being fetched. On a timeout, reports the last error."""
     silence = "no response"
     with suppress(TimeoutError):
         async with asyncio.timeout(EXAMINE_SECONDS):
@@ -172,7 +179,7 @@ async def _fetching_site(row: NodeRow, target: Release, switcher: Switcher) -> N
     return NodeInspection(node=row.name, silence=silence)
 
 
-async def _within(
+async def _run_checks(
     seconds: float, judge: Callable[[], Awaitable[list[PreflightResult]]], *judged: Check
 ) -> list[PreflightResult]:
     try:

@@ -16,8 +16,11 @@ from dwd.meta.client import MetaClient
 
 
 def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = ()) -> UpgradeStatus:
-    """`releases` are what the nodes answered, if they were asked. Raises Unavailable without a copy of control."""
-    running = {Release.parse(one) for one in releases if one}
+    """Returns the upgrade status. `releases` are the nodes' reported releases, if known.
+
+    Raises Unavailable without a local replica of the control group.
+    """
+    running = {Release.parse(release) for release in releases if release}
     if not running and {row.version_newest for row in meta.view.topology().nodes} == {THIS_SERIES.version}:
         running = {THIS}
     newest = next(reversed(UpgradeStore(meta, clock).known(meta.view)), None)
@@ -25,7 +28,7 @@ def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = (
 
 
 async def add_status(context: FeatureContext, reply: Any) -> None:
-    upgrade = upgrade_progress(context.meta, context.clock, (one.version for one in reply.nodes))
+    upgrade = upgrade_progress(context.meta, context.clock, (node.version for node in reply.nodes))
     reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
 
 

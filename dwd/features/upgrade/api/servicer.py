@@ -84,7 +84,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         return await rehearse(self._service.migrations)
 
     async def _require_role(self, context: Context) -> None:
-        """Resuming may start a job, and must not be a way around who may finalise."""
+        """Requires the role for the upgrade's job, so that resuming cannot bypass the finalize role."""
         if (row := await self._service.job()) is not None:
             kind = row.kind
         else:

@@ -56,7 +56,7 @@ class SoakCursor:
     peer_bytes: int = 0
 
     def after(self, snapshot: ClusterSnapshot, canary: str, *, seconds: float, now_ms: int) -> SoakCursor:
-        """Returns the watch with one more look at a canary that answers, so many seconds after the last."""
+        """Returns the cursor with one more observation of a responding canary, `seconds` after the last."""
         own = snapshot.nodes[canary]
         peers = [node.memory_bytes for node in snapshot.nodes.values() if node.answers and node.release != own.release]
         peer_bytes = max(peers, default=self.peer_bytes or own.memory_bytes)

@@ -48,7 +48,7 @@ UNINTERRUPTIBLE = frozenset(
         "region.remove",
     }
 )
-"""Every job survives a restart. These take nodes away themselves, need all nodes, or are somebody's emergency."""
+"""Job kinds that block an upgrade. They survive restarts, but stop nodes, need all nodes, or are urgent."""
 
 
 class Check(StrEnum):

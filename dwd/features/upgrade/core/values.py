@@ -180,7 +180,7 @@ class NodeUpgrade:
     job: int = 0
     """The job that worked on it last. Only a later one tries a failed node again."""
     switched_unix_ms: int | None = None
-    """As its supervisor told it before the switch. Once that has changed, the switch is not ordered again."""
+    """The supervisor's last switch time beforehand. Once it changes, the switch is not requested again."""
     crashes_before: int | None = None
     """The node's crash count when the release was retried. Only later crashes count."""
     short_before: int = 0

@@ -30,7 +30,7 @@ FIELD_MANAGER = "dwd"
 
 
 class PodApi:
-    """Is the real `ApiServer`."""
+    """Implements `ApiServer` over HTTPS."""
 
     def __init__(self, account_dir: Path, env: Mapping[str, str]) -> None:
         self._account_dir = account_dir
@@ -47,7 +47,7 @@ class PodApi:
         await self._call("DELETE", resource, name, {"preconditions": {"uid": uid}})
 
     async def _call(self, method: str, resource: Resource, name: str, body: Document | None) -> Document:
-        token, namespace, tls = await asyncio.to_thread(self._account)
+        token, namespace, tls = await asyncio.to_thread(self._read_account)
         patching = method == "PATCH"
         headers = {
             "Authorization": f"Bearer {token}",
@@ -67,17 +67,17 @@ class PodApi:
                     allow_redirects=False,
                 ) as answer,
             ):
-                status, document = answer.status, await _document_of(answer)
+                status, document = answer.status, await _read_document(answer)
         except HTTP_FAILURES as error:
             # The cause is dropped: aiohttp's errors hold the headers, and so the token.
-            raise _unreachable(failure_of(error, CALL_SECONDS)) from None
+            raise _make_unreachable_error(failure_of(error, CALL_SECONDS)) from None
         if status >= 300:
-            raise _refusal(status, resource, name, document)
+            raise _translate_error(status, resource, name, document)
         if not _is_result(document, method, name):
-            raise _unreachable("its response is invalid")
+            raise _make_unreachable_error("its response is invalid")
         return document
 
-    def _account(self) -> tuple[str, str, ssl.SSLContext]:
+    def _read_account(self) -> tuple[str, str, ssl.SSLContext]:
         hint = "use [kubernetes] only in pods of the Helm chart, which mount their service account token"
         if not self._host:
             raise InvalidArgument("kubernetes.no_pod", "KUBERNETES_SERVICE_HOST is not set", hint=hint)
@@ -90,8 +90,8 @@ class PodApi:
             ) from error
 
 
-async def _document_of(answer: aiohttp.ClientResponse) -> Document:
-    """Returns nothing where the answer is too long or no JSON object, as from a proxy on the way."""
+async def _read_document(answer: aiohttp.ClientResponse) -> Document:
+    """Parses the response. Returns an empty dict if it is too long or not a JSON object, as from a proxy."""
     content = bytearray()
     async for piece in answer.content.iter_any():
         content += piece
@@ -104,7 +104,7 @@ async def _document_of(answer: aiohttp.ClientResponse) -> Document:
 
 
 def _is_result(document: Document, method: str, name: str) -> bool:
-    """A call that succeeds returns the object. A deletion may return a Status instead."""
+    """Returns whether the response shows success: the named object or, for a deletion, a Status."""
     match document:
         case {"kind": "Status", "status": "Success"}:
             return method == "DELETE"
@@ -114,7 +114,7 @@ def _is_result(document: Document, method: str, name: str) -> bool:
             return False
 
 
-def _unreachable(why: str) -> Unavailable:
+def _make_unreachable_error(why: str) -> Unavailable:
     return Unavailable(
         "kubernetes.unreachable",
         f"the Kubernetes API server is unreachable: {why}",
@@ -122,13 +122,13 @@ def _unreachable(why: str) -> Unavailable:
     )
 
 
-def _refusal(status: int, resource: Resource, name: str, answer: Document) -> DwError:
+def _translate_error(status: int, resource: Resource, name: str, answer: Document) -> DwError:
     if answer.get("kind") != "Status":  # a proxy's 404 does not say that the object is gone
-        return _unreachable(f"received status {status} in a response that is not from an API server")
+        return _make_unreachable_error(f"received status {status} in a response that is not from an API server")
     what = f"{resource.kind} {name}"
     # The API server may quote a patch that it refuses.
-    told = answer.get("reason" if resource is Resource.SECRET else "message", status)
-    message = f"Kubernetes rejected the request for {what}: {str(told)[:REASON_CHARACTERS_MAX]}"
+    reason = answer.get("reason" if resource is Resource.SECRET else "message", status)
+    message = f"Kubernetes rejected the request for {what}: {str(reason)[:REASON_CHARACTERS_MAX]}"
     match status:
         case 404:
             return NotFound(
@@ -142,4 +142,4 @@ def _refusal(status: int, resource: Resource, name: str, answer: Document) -> Dw
         case 400 | 422:
             return InvalidArgument("kubernetes.refused", message, hint="check the admission policies of the namespace")
         case _:  # also 401: the kubelet replaces a token that has run out
-            return _unreachable(f"it responded with status {status}")
+            return _make_unreachable_error(f"it responded with status {status}")

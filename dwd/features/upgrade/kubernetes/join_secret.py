@@ -57,28 +57,30 @@ class JoinSecret:
 
     async def claim(self, cluster: str) -> JoinState:
         """Writes the cluster's id, unless it is already set. Raises SafetyRefused if a different id is set."""
-        seen = await self.read()
+        state = await self.read()
         for _ in range(CLAIMS_MAX):
-            if seen.cluster:
+            if state.cluster:
                 break
-            unchanged = {"metadata": {"resourceVersion": seen.resource_version}}
+            unchanged = {"metadata": {"resourceVersion": state.resource_version}}
             with suppress(Conflict):  # a pod has asked for a token meanwhile
                 await self._api.patch(Resource.SECRET, self.name, secret_patch({_CLUSTER: cluster}) | unchanged)
-            seen = await self.read()
-        if not seen.cluster:
+            state = await self.read()
+        if not state.cluster:
             raise Busy("kubernetes.lobby_busy", f"the Secret {self.name} keeps changing", hint="try again")
-        if seen.cluster != cluster:
+        if state.cluster != cluster:
             raise SafetyRefused(
                 "kubernetes.other_cluster",
-                f"this volume belongs to cluster {cluster}, but Secret {self.name} refers to cluster {seen.cluster}",
+                f"this volume belongs to cluster {cluster}, but Secret {self.name} refers to cluster {state.cluster}",
                 hint="delete the volume claims of the cluster that you do not want, and correct the Secret",
             )
-        return seen
+        return state
 
     async def ask(self, pod: str) -> None:
+        """Requests a join token for the pod."""
         await self.hand(pod, "")
 
     async def hand(self, pod: str, token: str) -> None:
+        """Delivers a join token to the pod."""
         await self._api.patch(Resource.SECRET, self.name, secret_patch({_POD + pod: token}))
 
     async def leave(self, pod: str) -> None:

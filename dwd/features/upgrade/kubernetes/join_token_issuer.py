@@ -27,11 +27,11 @@ class JoinTokenIssuer:
     async def work(self) -> Progress:
         if not self._context.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        notices = await self._secret.claim(self._context.cluster)  # the Secret may have been recreated
-        if not notices.asking:
+        state = await self._secret.claim(self._context.cluster)  # the Secret may have been recreated
+        if not state.asking:
             return Progress.IDLE
-        pod = notices.asking[0]
-        made = await create_token(self._context, minutes=TOKEN_MINUTES)
+        pod = state.asking[0]
+        issued = await create_token(self._context, minutes=TOKEN_MINUTES)
         self._audit_log.note(
             AuditEvent(
                 at_ms=self._context.clock.unix_ms(),
@@ -39,8 +39,8 @@ class JoinTokenIssuer:
                 outcome=Outcome.OK,
                 action="kubernetes:InvitePod",
                 target=pod,
-                detail=f"join token {made.token_id}",
+                detail=f"join token {issued.token_id}",
             )
         )
-        await self._secret.hand(pod, made.token)
+        await self._secret.hand(pod, issued.token)
         return Progress.BUSY

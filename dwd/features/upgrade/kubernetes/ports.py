@@ -1,4 +1,4 @@
-"""What dwd needs of the API server of Kubernetes."""
+"""Defines the interface to the Kubernetes API server."""
 
 from __future__ import annotations
 
@@ -20,5 +20,5 @@ class ApiServer(Protocol):
         ...
 
     async def delete(self, resource: Resource, name: str, *, uid: str) -> None:
-        """Leaves alone a later object of the same name."""
+        """Deletes the object with this UID, but never a newer one of the same name."""
         ...

@@ -23,7 +23,7 @@ POLL_SECONDS = 0.5
 
 
 class KubernetesSwitcher:
-    """Is a `dwd.features.upgrade.ports.Switcher`. It keeps no state, so any node can go on where another stopped."""
+    """Implements `dwd.features.upgrade.ports.Switcher`. It is stateless, so any node can resume a switch."""
 
     def __init__(self, api: ApiServer, stateful_set: str, clock: Clock) -> None:
         self._api = api
@@ -31,18 +31,18 @@ class KubernetesSwitcher:
         self._clock = clock
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> tuple[NodeRow, ...] | None:
-        ordered = sorted(nodes, key=self._ordinal, reverse=True)
+        ordered = sorted(nodes, key=self._parse_ordinal, reverse=True)
         return None if back else tuple(ordered)
 
     async def look(self, node: NodeRow) -> Installation | None:
-        ordinal = self._ordinal(node)
-        found, pod = await self._stateful_set(), await self._pod(ordinal)
-        return None if pod is None else switch_plan.installation(found, pod, ordinal)
+        ordinal = self._parse_ordinal(node)
+        stateful_set, pod = await self._read_stateful_set(), await self._read_pod(ordinal)
+        return None if pod is None else switch_plan.installation(stateful_set, pod, ordinal)
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
-        self._ordinal(node)
-        image = (await self._stateful_set()).image(release)
-        async with _within(EXAMINE_SECONDS, f"{image} has not reported from pod {node.name} yet"):
+        self._parse_ordinal(node)
+        image = (await self._read_stateful_set()).image(release)
+        async with _limit_time(EXAMINE_SECONDS, f"{image} has not reported from pod {node.name} yet"):
             while True:
                 pod = await self._api.get(Resource.POD, node.name)
                 container = release_check.current(pod, image, self._clock.unix_ms())
@@ -56,47 +56,47 @@ class KubernetesSwitcher:
                 await asyncio.sleep(POLL_SECONDS)
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
-        ordinal = self._ordinal(node)
-        async with _within(SWITCH_SECONDS, f"timed out waiting for the controller of StatefulSet {self._name}"):
+        ordinal = self._parse_ordinal(node)
+        async with _limit_time(SWITCH_SECONDS, f"timed out waiting for the controller of StatefulSet {self._name}"):
             while True:
                 try:
-                    if await self._step(ordinal, release, confirm):
+                    if await self._try_switch(ordinal, release, confirm):
                         return
                 except Conflict as error:
                     if isinstance(error, LeaseLost):
                         raise
                 await asyncio.sleep(POLL_SECONDS)
 
-    async def _step(self, ordinal: int, release: Release, confirm: Confirm) -> bool:
-        """Returns whether the rest is up to the controller."""
-        found = await self._stateful_set()
-        pods = {number: pod for number in range(found.replicas) if (pod := await self._pod(number))}
-        wanted = switch_plan.switch(found, pods, ordinal, release)
+    async def _try_switch(self, ordinal: int, release: Release, confirm: Confirm) -> bool:
+        """Attempts the switch once, and returns whether the controller can complete it from here."""
+        stateful_set = await self._read_stateful_set()
+        pods = {number: pod for number in range(stateful_set.replicas) if (pod := await self._read_pod(number))}
+        plan = switch_plan.switch(stateful_set, pods, ordinal, release)
         await confirm()  # the changes below apply only to the version and the pod that were read before this
-        if wanted.changes is not None:
-            found = stateful_set_of(await self._api.patch(Resource.STATEFUL_SET, self._name, wanted.changes))
-        if wanted.delete is None:
+        if plan.changes is not None:
+            stateful_set = stateful_set_of(await self._api.patch(Resource.STATEFUL_SET, self._name, plan.changes))
+        if plan.delete is None:
             return True
-        if not found.observed:  # the controller would make the next pod from the template before
+        if not stateful_set.observed:  # the controller would make the next pod from the template before
             return False
         with suppress(NotFound):
-            await self._api.delete(Resource.POD, f"{self._name}-{ordinal}", uid=wanted.delete.uid)
+            await self._api.delete(Resource.POD, f"{self._name}-{ordinal}", uid=plan.delete.uid)
         return True
 
-    def _ordinal(self, node: NodeRow) -> int:
+    def _parse_ordinal(self, node: NodeRow) -> int:
         return ordinal_of(self._name, node.name)
 
-    async def _stateful_set(self) -> StatefulSet:
+    async def _read_stateful_set(self) -> StatefulSet:
         return stateful_set_of(await self._api.get(Resource.STATEFUL_SET, self._name))
 
-    async def _pod(self, ordinal: int) -> Pod | None:
+    async def _read_pod(self, ordinal: int) -> Pod | None:
         with suppress(NotFound):
             return pod_of(await self._api.get(Resource.POD, f"{self._name}-{ordinal}"))
         return None
 
 
 @asynccontextmanager
-async def _within(seconds: float, otherwise: str) -> AsyncIterator[None]:
+async def _limit_time(seconds: float, otherwise: str) -> AsyncIterator[None]:
     try:
         async with asyncio.timeout(seconds):
             yield

@@ -1,9 +1,9 @@
 """Lists, rehearses and runs the migrations of all groups, forward and backward.
 
 Invariants:
-* each migration is applied once and in order, as every group sees to that itself (`dwd.meta.core.migrations`);
-* control changes its version first in both directions, as features look there and the other groups follow it;
-* the way back ends only when no replica and no log holds anything of a later version.
+* each migration is applied once and in order, which every group enforces itself (`dwd.meta.core.migrations`);
+* control changes its version first in both directions, because features read it and the other groups follow it;
+* a rollback ends only when no replica and no log holds anything of a later version.
 """
 
 from __future__ import annotations
@@ -37,21 +37,21 @@ LOOK_SECONDS = 0.5
 SURVEYS_MAX = 5
 ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
-"""The pass that verifies takes a fifth of this pace."""
+"""The default migration rate. The verification pass uses a fifth of it."""
 BATCH_ROWS = 250
 """A client's command waits for one batch at most. This many rows cost about as much as three small writes."""
 BATCH_ROWS_MAX = 1_000
-"""Where entries take long to commit, batches grow to keep the pace. Past this size the walk slows down instead."""
+"""Batches grow up to this size to keep the rate when commits are slow. Beyond it, the migration slows down."""
 OVERLOADED_SECONDS = 0.2
-"""An entry that takes longer has met an overloaded node. Clients come first then, so batches are small again."""
+"""A slower commit indicates an overloaded node, so batches shrink again in favor of clients."""
 BATCHES_PER_SECOND_MIN = 10
 
 Walked = Callable[[int], Awaitable[None]]
-"""Is told how many rows a batch has walked. It is also called before each entry, so it has to check the lease."""
+"""Receives the row count of each batch. It is also called before each proposal, and must check the lease."""
 
 
 class MigrationEngine:
-    """It holds no state. Its coroutines raise what asking and proposing raise.
+    """Runs migrations without keeping any state. Its coroutines raise whatever queries and proposals raise.
 
     `offline` are the migrations that each node runs by itself once their version is active.
     """
@@ -70,7 +70,10 @@ class MigrationEngine:
         self.newest = known.newest
 
     async def ledger(self, group: GroupId) -> Ledger:
-        """Daemons of release 1.0 know no ledger, so nobody is asked while there is one: no group has a ledger then."""
+        """Returns the group's migration history.
+
+        Release 1.0 has no such history, so while any node runs it, this returns an empty one without a query.
+        """
         active, nodes = self._meta.version(CONTROL_GROUP), self._meta.view.topology().nodes
         if active < commands.VERSION and any(row.version_newest < commands.VERSION for row in nodes):
             return Ledger(version=active, index=LogIndex(0), rows=())
@@ -80,35 +83,38 @@ class MigrationEngine:
         """Returns the ledger of every group."""
         for _ in range(SURVEYS_MAX):
             with suppress(WrongShard):
-                return {group: await self.ledger(group) for group in self._groups(await self._topology())}
+                return {group: await self.ledger(group) for group in self._list_groups(await self._topology())}
         raise Unavailable("migration.shards_change", "a shard is being split or merged", hint="retry in a few seconds")
 
     async def survey(self) -> list[MigrationStatus]:
-        """Returns how far each migration of groups is that this binary knows."""
+        """Returns the progress of each group migration that this binary knows."""
         ledgers = await self.ledgers()
         return [
-            migration_status(one.description, ledgers, await self._sizes(one, ledgers))
-            for one in self._known.migrations
+            migration_status(migration.description, ledgers, await self._sizes(migration, ledgers))
+            for migration in self._known.migrations
         ]
 
     async def rehearse(self, job: RunningJob | None = None, *, rows_per_second: int = ROWS_PER_SECOND) -> DryRun:
-        """Runs what is pending on a copy of each group, at a follower where it can. Nothing changes."""
+        """Dry-runs the pending migrations on a copy of each group, on a follower if possible."""
         ledgers, groups = await self.ledgers(), set[GroupId]()
         for migration in self._known.migrations:
             groups.update(group for group, size in (await self._sizes(migration, ledgers)).items() if size)
-        told = await self._told(await self._topology()) if groups else {}
+        versions = await self._query_versions(await self._topology()) if groups else {}
         outcomes = dict[GroupId, DryRunResult]()
         for group in sorted(groups):
             if job is not None:
                 await job.report()
-            outcomes[group] = await self._rehearse(group, told)
-        rows, seconds = sum(one.rows for one in outcomes.values()), sum(one.seconds for one in outcomes.values())
+            outcomes[group] = await self._rehearse(group, versions)
+        rows, seconds = (
+            sum(outcome.rows for outcome in outcomes.values()),
+            sum(outcome.seconds for outcome in outcomes.values()),
+        )
         return DryRun(
             groups=len(groups),
             rows=rows,
             seconds=seconds,
             estimated_seconds=max(seconds, estimate(rows, rows_per_second)),
-            faults=tuple(f"in group {group}, {one.fault}" for group, one in outcomes.items() if one.fault),
+            faults=tuple(f"in group {group}, {outcome.fault}" for group, outcome in outcomes.items() if outcome.fault),
         )
 
     async def require_ready(self) -> None:
@@ -117,11 +123,11 @@ class MigrationEngine:
         if (limit := VERSION_MAX.of(topology)) is not None and limit < self.newest:
             message = f"setting {VERSION_MAX.name} pins the cluster at version {limit}"
             raise SafetyRefused("migration.held_back", message, hint=f"run `dwctl settings unset {VERSION_MAX.name}`")
-        told = await self._told(topology)
+        replies = await self._query_versions(topology)
         behind = [
             row.name
-            for row, one in told.items()
-            if row.version_newest < self.newest or isinstance(one, VersionRefused) or _lacks(one, self.newest)
+            for row, reply in replies.items()
+            if row.version_newest < self.newest or isinstance(reply, VersionRefused) or _lacks(reply, self.newest)
         ]
         if behind:
             message = f"version {self.newest} is not supported by {', '.join(behind)}"
@@ -130,51 +136,53 @@ class MigrationEngine:
                 "in progress"
             )
             raise SafetyRefused("migration.nodes_behind", message, hint=hint)
-        for row, one in told.items():
-            if isinstance(one, DwError):
+        for row, reply in replies.items():
+            if isinstance(reply, DwError):
                 hint = "start the node, or remove it from the cluster"
-                raise Unavailable("migration.node_silent", f"{row.name} did not report its version", hint=hint) from one
-            for version, checksum in one.checksums.items():  # an upgrade that skips a series passes several
+                raise Unavailable(
+                    "migration.node_silent", f"{row.name} did not report its version", hint=hint
+                ) from reply
+            for version, checksum in reply.checksums.items():  # an upgrade that skips a series passes several
                 if version <= self.newest and checksum != self._known.checksum(version):
                     raise checksum_changed(f"a migration of version {version}", f"the binary of {row.name}")
 
     async def way_back(self, version: int) -> tuple[str, ...]:
-        """Returns what going back to the version would do. Raises SafetyRefused where a migration bars that."""
+        """Describes a rollback to `version`. Raises SafetyRefused if a migration is irreversible."""
         ledgers = (await self.ledgers()).values()
         highest = max(ledger.version for ledger in ledgers)
-        begun = [one.description for one in self._known.migrations if any(g.row(one.number) for g in ledgers)]
-        begun = [one for one in (*begun, *self.offline) if version < one.version <= highest]
-        if final := [f"{one} cannot be reverted: {one.irreversible}" for one in begun if one.irreversible]:
+        begun = [step.description for step in self._known.migrations if any(g.row(step.number) for g in ledgers)]
+        begun = [step for step in (*begun, *self.offline) if version < step.version <= highest]
+        if irreversible := [f"{step} cannot be reverted: {step.irreversible}" for step in begun if step.irreversible]:
             hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
-            raise SafetyRefused(commands.IRREVERSIBLE, "; ".join(final), hint=hint)
+            raise SafetyRefused(commands.IRREVERSIBLE, "; ".join(irreversible), hint=hint)
         return (
             f"lower the active version to {version}; data that only later versions store is lost",
-            *map(_taking_back, reversed(begun)),
+            *map(_describe_revert, reversed(begun)),
             "truncate the Raft logs of all groups, which requires every node to be up",
         )
 
     async def activate(self, job: RunningJob, *, by: str) -> None:
-        """Raises every group to the newest version. Walks are left to `walk`."""
+        """Raises every group to the newest version. `walk` migrates the rows afterwards."""
         walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=ROWS_PER_SECOND, by=by)
-        await self._take_all(job, walker, self.newest, lambda _: job.report(), version_only=True)
+        await self._migrate_groups(job, walker, self.newest, lambda _: job.report(), version_only=True)
 
     async def walk(self, job: RunningJob, *, by: str, rows_per_second: int) -> None:
-        """Finishes and verifies the walks of every group, and reports the rows as the job's progress."""
-        statuses = [one for one in await self.survey() if one.description.version == self.newest]
-        done = sum(one.rows_walked for one in statuses)
-        total = done + sum(one.rows_left for one in statuses)
+        """Migrates and verifies the rows of every group, and reports them as the job's progress."""
+        statuses = [status for status in await self.survey() if status.description.version == self.newest]
+        done = sum(status.rows_walked for status in statuses)
+        total = done + sum(status.rows_left for status in statuses)
 
-        async def walked(rows: int) -> None:
+        async def report_rows(rows: int) -> None:
             nonlocal done
             done += rows
             await job.report(done=done, total=max(done, total))
 
         walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=rows_per_second, by=by)
-        await self._take_all(job, walker, self.newest, walked)
+        await self._migrate_groups(job, walker, self.newest, report_rows)
         await job.report(done=done, total=done)
 
     async def go_back(self, job: RunningJob, version: int) -> None:
-        """Takes every group back to the version, and cuts all logs, so that the earlier binary can read what is left.
+        """Reverts every group to `version` and truncates all logs, so that the earlier binary can read the data.
 
         It waits for nodes that are down. Raises as `way_back` does.
         """
@@ -182,32 +190,32 @@ class MigrationEngine:
         walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=ROWS_PER_SECOND)
         marks = dict[GroupId, LogIndex]()
         while True:
-            if await self._take_all(job, walker, version, lambda _: job.report()):
+            if await self._migrate_groups(job, walker, version, lambda _: job.report()):
                 marks.clear()
             if not (blocker := await self._cut_logs(version, marks)):
                 return
             await job.report(blocker=blocker)
             await job.wait(LOOK_SECONDS)
 
-    async def _take_all(
+    async def _migrate_groups(
         self, job: RunningJob, walker: Walker, target: int, walked: Walked, *, version_only: bool = False
     ) -> bool:
-        """Goes over the groups until none had anything to do, as splits and merges bring new ones meanwhile.
+        """Migrates all groups to `target`, and returns whether any needed work.
 
-        Returns whether any group had.
+        Repeats until a pass changes nothing, because splits and merges create new groups meanwhile.
         """
-        ever = False
+        any_moved = False
         while True:
             topology, moved = await self._topology(), False
-            for group in self._groups(topology):
+            for group in self._list_groups(topology):
                 try:
                     if topology.shard_map.resharding_of(group) is None:
                         moved |= await walker.take(group, target, walked, version_only=version_only)
                 except WrongShard:
                     moved = True
-            ever |= moved
+            any_moved |= moved
             if not moved and not topology.shard_map.reshardings:
-                return ever
+                return any_moved
             if not moved:
                 await job.report(
                     blocker=f"shard {topology.shard_map.reshardings[0].parents[0]} is being split or merged"
@@ -215,21 +223,21 @@ class MigrationEngine:
                 await job.wait(LOOK_SECONDS)
 
     async def _cut_logs(self, version: int, marks: dict[GroupId, LogIndex]) -> str:
-        """Returns what it waits for, if anything.
+        """Truncates the Raft logs on all nodes. Returns what blocks this, or an empty string when done.
 
-        A node proposes later commands for as long as one of its replicas has the later version. So the marks are
-        taken only after all replicas are down.
+        A node proposes newer commands while any of its replicas has the newer version. So the truncation indexes in
+        `marks` are read only after all replicas are downgraded.
         """
         topology = await self._topology()
-        for row, told in (await self._told(topology)).items():
-            if isinstance(told, VersionRefused):
+        for row, reply in (await self._query_versions(topology)).items():
+            if isinstance(reply, VersionRefused):
                 return f"{row.name} changed its release too early; switch it to the release of the other nodes"
-            if isinstance(told, DwError):
+            if isinstance(reply, DwError):
                 return f"{row.name} is not responding, but must also be rolled back"
-            if later := [one.group for one in told.groups if one.version > version]:
+            if later := [replica.group for replica in reply.groups if replica.version > version]:
                 marks.clear()
                 return f"the replica of group {later[0]} on {row.name} is not rolled back yet"
-        for group in self._groups(topology):
+        for group in self._list_groups(topology):
             if group not in marks:
                 with suppress(WrongShard):  # its replicas then have no mark, and the next round has its children
                     marks[group] = (await self._ask(group)).index
@@ -240,13 +248,13 @@ class MigrationEngine:
                 return f"{row.name} has not truncated its logs yet: {error.message}"
         return ""
 
-    async def _rehearse(self, group: GroupId, told: Mapping[NodeRow, NodeVersions | DwError]) -> DryRunResult:
+    async def _rehearse(self, group: GroupId, replies: Mapping[NodeRow, NodeVersions | DwError]) -> DryRunResult:
         holders = [
-            (held.leads, row.node)
-            for row, one in told.items()
-            if isinstance(one, NodeVersions) and self.newest in one.checksums
-            for held in one.groups
-            if held.group == group
+            (replica.leads, row.node)
+            for row, reply in replies.items()
+            if isinstance(reply, NodeVersions) and self.newest in reply.checksums
+            for replica in reply.groups
+            if replica.group == group
         ]
         if not holders:
             message = f"no node that supports version {self.newest} has a replica of group {group}"
@@ -264,10 +272,12 @@ class MigrationEngine:
                 and not (row and row.is_done(backward=False))
             ):
                 query = CountRows(tables=migration.tables)
-                sizes[group] = (await self._meta.read_group(group, query, deadline=self._within(LONG_SECONDS))).rows
+                sizes[group] = (
+                    await self._meta.read_group(group, query, deadline=self._make_deadline(LONG_SECONDS))
+                ).rows
         return sizes
 
-    async def _told(self, topology: Topology) -> dict[NodeRow, NodeVersions | DwError]:
+    async def _query_versions(self, topology: Topology) -> dict[NodeRow, NodeVersions | DwError]:
         async def ask(row: NodeRow) -> NodeVersions | DwError:
             try:
                 return await self._nodes.tell(row.node)
@@ -277,26 +287,29 @@ class MigrationEngine:
         return await fan_out(topology.nodes, ask, at_once=ASKED_AT_ONCE)
 
     async def _ask(self, group: GroupId) -> Ledger:
-        return await self._meta.read_group(group, GetLedger(), deadline=self._within(CALL_SECONDS))
+        return await self._meta.read_group(group, GetLedger(), deadline=self._make_deadline(CALL_SECONDS))
 
     async def _topology(self) -> Topology:
-        return await self._meta.read_group(CONTROL_GROUP, GetTopology(), deadline=self._within(CALL_SECONDS))
+        return await self._meta.read_group(CONTROL_GROUP, GetTopology(), deadline=self._make_deadline(CALL_SECONDS))
 
-    def _groups(self, topology: Topology) -> tuple[GroupId, ...]:
-        shards = dict.fromkeys(one.group for one in topology.shard_map.ranges)
+    def _list_groups(self, topology: Topology) -> tuple[GroupId, ...]:
+        shards = dict.fromkeys(key_range.group for key_range in topology.shard_map.ranges)
         return (CONTROL_GROUP, *((AUDIT_GROUP,) if self._meta.has_trail() else ()), *shards)
 
-    def _within(self, seconds: float) -> float:
+    def _make_deadline(self, seconds: float) -> float:
         return self._clock.monotonic() + seconds
 
 
 def estimate(rows: int, rows_per_second: int) -> float:
-    """Returns the seconds that walking and verifying so many rows take at that pace."""
+    """Returns the seconds needed to migrate and verify `rows` rows at the given rate."""
     return rows * (1 + 1 / LOOKS_A_ROW) / rows_per_second
 
 
-def _taking_back(migration: Description) -> str:
-    """No daemon writes its settings file, and the earlier release does not load one that has the new names."""
+def _describe_revert(migration: Description) -> str:
+    """Describes how a migration is reverted.
+
+    Settings need a manual step: no daemon writes its settings file, and the earlier release rejects the new names.
+    """
     if Scope.CONFIGURATION in migration.scopes:
         return (
             f"revert {migration} manually: on nodes where `dwd migrate` applied it, run that command again after "
@@ -305,16 +318,15 @@ def _taking_back(migration: Description) -> str:
     return f"revert {migration}"
 
 
-def _lacks(told: NodeVersions | DwError, version: int) -> bool:
-    return isinstance(told, NodeVersions) and version not in told.checksums
+def _lacks(reply: NodeVersions | DwError, version: int) -> bool:
+    return isinstance(reply, NodeVersions) and version not in reply.checksums
 
 
 class Walker:
-    """Takes one group to a version under a job's lease, a paced batch at a time.
+    """Migrates one group to a version in rate-limited batches, under a job's lease.
 
-    It keeps nothing: where the group stands is in its ledger, so any runner goes on where another one died.
-
-    It raises whatever asking, proposing or a migration raises.
+    Progress is stored in the group's migration history, so any runner can resume. Raises whatever queries, proposals or
+    migrations raise.
     """
 
     def __init__(
@@ -328,9 +340,12 @@ class Walker:
         )
 
     async def take(self, group: GroupId, target: int, walked: Walked, *, version_only: bool = False) -> bool:
-        """Returns whether there was anything to do. With `version_only` it leaves the walks of `target` for later."""
+        """Migrates the group to `target`, and returns whether it needed work.
+
+        With `version_only`, the row migrations of `target` are left for later.
+        """
         stepper = Stepper(self._known, target, batch_rows=self._batch_rows, by=self._by)
-        ledger, moved = await self._ledger(group), False
+        ledger, moved = await self._fetch_ledger(group), False
         while (command := stepper.next(ledger)) and not (version_only and ledger.version == target):
             moved = True
             if isinstance(command, MigrateRows):
@@ -340,27 +355,27 @@ class Walker:
             sent = self._clock.monotonic()
             try:
                 receipt = await self._meta.migrate(
-                    group, command, active=ledger.version, deadline=self._soon(), fence=self._job.fence
+                    group, command, active=ledger.version, deadline=self._get_deadline(), fence=self._job.fence
                 )
             except Conflict as error:  # the first two say that a worker, or an earlier try, has changed the version
                 if error.code not in {VERSION_ACTIVE, TOO_EARLY} and not stepper.narrows(command, error):
                     raise Conflict(error.code, f"in group {group}, {error.message}", hint=error.hint) from error
             else:
-                stepper.passed(self._rows_after(self._clock.monotonic() - sent))
+                stepper.passed(self._choose_batch_rows(self._clock.monotonic() - sent))
                 await walked(receipt.count)
                 if receipt.more:
                     continue
-            ledger = await self._ledger(group)
+            ledger = await self._fetch_ledger(group)
         return moved
 
-    def _rows_after(self, seconds: float) -> int:
-        """Returns the size of batches, after an entry that took so long."""
+    def _choose_batch_rows(self, seconds: float) -> int:
+        """Returns the next batch size, given how long the last commit took."""
         if seconds > OVERLOADED_SECONDS:
             return self._batch_rows
         return max(self._batch_rows, min(BATCH_ROWS_MAX, int(self._rows_per_second * seconds)))
 
-    async def _ledger(self, group: GroupId) -> Ledger:
-        return await self._meta.read_group(group, GetLedger(), deadline=self._soon())
+    async def _fetch_ledger(self, group: GroupId) -> Ledger:
+        return await self._meta.read_group(group, GetLedger(), deadline=self._get_deadline())
 
-    def _soon(self) -> float:
+    def _get_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -1,4 +1,4 @@
-"""One node's part in migrations: it tells what it knows, rehearses on its replicas, and cuts its logs."""
+"""Performs one node's part of migrations: reporting versions, dry runs on its replicas, and log truncation."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ COPY = "rehearsal.sqlite"
 
 
 class LocalMigrations:
-    """`scratch` is a directory with room for a copy of one group."""
+    """Serves migration requests on this node. `scratch` is a directory with room for a copy of one group."""
 
     def __init__(
         self, *, host: Host, databases: Databases, files: Files, scratch: Path, clock: Clock, known: Versions = KNOWN
@@ -32,18 +32,19 @@ class LocalMigrations:
         self._rehearsing = threading.Lock()
 
     def tell(self) -> NodeVersions:
-        held = [self._host.status(group) for group in self._host.groups() if self._host.serves(group)]
+        """Returns this binary's migration checksums and the version of each local data replica."""
+        statuses = [self._host.status(group) for group in self._host.groups() if self._host.serves(group)]
         return NodeVersions(
             checksums={v: self._known.checksum(v) for v in range(AUTOMATIC + 1, self._known.newest + 1)},
             groups=tuple(
-                HeldGroup(group=one.group, version=one.version, leads=self._host.leads(one.group))
-                for one in held
-                if not one.witness
+                HeldGroup(group=status.group, version=status.version, leads=self._host.leads(status.group))
+                for status in statuses
+                if not status.witness
             ),
         )
 
     async def rehearse(self, group: GroupId, version: int) -> DryRunResult:
-        """Takes a copy of the replica to the version. Raises Busy beside another rehearsal, NoSpace, Unavailable."""
+        """Migrates a copy of the replica. Raises Busy during another dry run, NoSpace and Unavailable."""
         # A follower applies lazily, and its copy would lack the latest rows.
         await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
         stop = threading.Event()
@@ -53,20 +54,20 @@ class LocalMigrations:
             stop.set()
 
     async def cut_logs(self, marks: Mapping[GroupId, LogIndex]) -> None:
-        """Cuts every log here behind its mark, so that no entry up to it is ever applied or sent again.
+        """Truncates every local log through its index in `marks`, so those entries are never applied or sent again.
 
-        Raises Busy, and what reading and compacting raise, until all are cut.
+        Raises Busy, or whatever reads and compaction raise, until all are truncated.
         """
         for group in self._host.groups():
             status = self._host.status(group)
             if group not in marks or status.failed is not None:
-                raise _not_yet(f"its replica of group {group} has failed or is about to be removed")
+                raise _make_busy_error(f"its replica of group {group} has failed or is about to be removed")
             if status.first > marks[group]:
                 continue
             if not status.witness:
                 await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
             if (await self._host.compact(group)).first <= marks[group]:
-                raise _not_yet(f"a follower still needs its log of group {group}")
+                raise _make_busy_error(f"a follower still needs its log of group {group}")
 
     def _rehearse(self, group: GroupId, version: int, stop: threading.Event) -> DryRunResult:
         if not self._rehearsing.acquire(blocking=False):
@@ -92,5 +93,5 @@ class LocalMigrations:
             self._files.remove(path)
 
 
-def _not_yet(why: str) -> Busy:
+def _make_busy_error(why: str) -> Busy:
     return Busy("migration.log_not_cut", why, hint="see `dwctl raft status`")

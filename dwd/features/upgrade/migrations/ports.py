@@ -1,4 +1,4 @@
-"""What migrations need of metadata, and of the nodes."""
+"""Defines the interfaces through which migrations reach the metadata and the nodes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from dwd.meta.store.dry_run import DryRunResult
 A = TypeVar("A")
 
 LONG_SECONDS = 600.0
-"""For a rehearsal of one group, a count of its rows, or cutting the logs of one node."""
+"""The timeout for a group's dry run or row count, and for truncating one node's logs."""
 
 
 @frozen
@@ -31,7 +31,7 @@ class HeldGroup:
 
 @frozen
 class NodeVersions:
-    """What a daemon says of its binary and of its replicas."""
+    """A daemon's report on its binary and its replicas."""
 
     checksums: Mapping[int, str]
     """`Versions.checksum` of each version that has migrations and that the binary knows."""
@@ -39,7 +39,7 @@ class NodeVersions:
 
 
 class MigratingMeta(Protocol):
-    """`dwd.meta.client.MetaClient` has it."""
+    """The part of `dwd.meta.client.MetaClient` that migrations use."""
 
     @property
     def view(self) -> JobView: ...

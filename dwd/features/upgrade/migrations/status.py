@@ -60,8 +60,10 @@ def migration_status(
     migration: Description, ledgers: Mapping[GroupId, Ledger], sizes: Mapping[GroupId, int]
 ) -> MigrationStatus:
     """Returns a migration's status. `sizes` counts the rows that it covers in each unfinished group."""
-    every = {group: ledger.row(migration.number) for group, ledger in ledgers.items() if concerns(migration, group)}
-    rows = {group: row for group, row in every.items() if row is not None}
+    rows_by_group = {
+        group: ledger.row(migration.number) for group, ledger in ledgers.items() if concerns(migration, group)
+    }
+    rows = {group: row for group, row in rows_by_group.items() if row is not None}
     done = sum(row.is_done(backward=False) for row in rows.values())
     walked = {group: row.rows for group, row in rows.items() if not row.backward}
     if any(row.checksum != migration.checksum for row in rows.values()):
@@ -69,13 +71,13 @@ def migration_status(
     elif len(walked) < len(rows):
         state = State.GOING_BACK
     else:
-        state = State.PENDING if not rows else State.APPLIED if done == len(every) else State.RUNNING
+        state = State.PENDING if not rows else State.APPLIED if done == len(rows_by_group) else State.RUNNING
     first = min(rows.values(), key=lambda row: row.started_unix_ms, default=None)
     began = first.started_unix_ms if first else 0
     return MigrationStatus(
         description=migration,
         state=state,
-        groups=len(every),
+        groups=len(rows_by_group),
         groups_done=done,
         rows_walked=sum(walked.values()),
         rows_left=sum(max(0, size - walked.get(group, 0)) for group, size in sizes.items()),

@@ -1,4 +1,4 @@
-"""Every offline migration that was ever released, oldest first. An entry never changes, and never goes."""
+"""Lists every offline migration ever released, oldest first. Never change or remove an entry."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dwd.features.upgrade.offline.definitions import Catalogue, Renaming
 
 OFFLINE = Catalogue(
     (
-        # [sql] never steered SQL, only the door for clients of PostgreSQL. The cluster's setting sql.enabled does.
+        # [sql] configured only the PostgreSQL listener. The cluster setting sql.enabled controls SQL itself.
         Renaming(
             number=1001,
             name="postgres-section",

@@ -12,7 +12,7 @@ from dwd.base.migrations import Description, Kind, Scope, checksum_of, require_o
 
 @frozen
 class Batches:
-    """Goes over a table in the order of one column, which holds numbers or blobs."""
+    """The statements that migrate a table in batches, ordered by one numeric or blob column."""
 
     keys: LiteralString
     """Selects that column in order: the first ?2 values above ?1."""
@@ -33,7 +33,7 @@ class Way:
 
 @frozen
 class Reformatting:
-    """Brings a device's index, or the archive of metrics, from the format before `format` to that one."""
+    """Migrates a device index or the metrics archive from `format - 1` to `format`."""
 
     number: int
     name: str
@@ -88,17 +88,17 @@ class Catalogue:
     def __post_init__(self) -> None:
         require_ordered(self.descriptions)
         for scope in Scope:
-            formats = [one.format for one in self.of(scope)]
+            formats = [migration.format for migration in self.of(scope)]
             if formats and formats != list(range(formats[0], formats[0] + len(formats))):
                 raise InvariantViolation(f"the migrations of the {scope} skip a format: {formats}")
 
     @property
     def descriptions(self) -> tuple[Description, ...]:
-        return tuple(one.description for one in self.migrations)
+        return tuple(migration.description for migration in self.migrations)
 
     @property
     def renamings(self) -> tuple[Renaming, ...]:
-        return tuple(one for one in self.migrations if isinstance(one, Renaming))
+        return tuple(migration for migration in self.migrations if isinstance(migration, Renaming))
 
     def of(self, scope: Scope) -> tuple[Reformatting, ...]:
-        return tuple(one for one in self.migrations if isinstance(one, Reformatting) and one.scope is scope)
+        return tuple(step for step in self.migrations if isinstance(step, Reformatting) and step.scope is scope)

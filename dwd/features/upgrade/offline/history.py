@@ -23,7 +23,7 @@ from dwd.runtime.files import Files
 
 @frozen
 class Applied:
-    """Binaries of two releases read it, so it may only gain fields."""
+    """The record of an applied migration. Two releases read it, so it may only gain fields."""
 
     number: int
     name: str
@@ -62,7 +62,7 @@ class MigrationHistory:
 
     def require_known(self, catalogue: Catalogue) -> None:
         """Raises VersionRefused where a store had a migration that this binary lacks, or where a checksum differs."""
-        checksums = {one.number: one.checksum for one in catalogue.descriptions}
+        checksums = {migration.number: migration.checksum for migration in catalogue.descriptions}
         for row in self.rows():
             what = f"migration {row.number} ({row.name})"
             if checksums.get(row.number, row.checksum) != row.checksum:

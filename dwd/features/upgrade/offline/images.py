@@ -1,4 +1,4 @@
-"""Images of a node's files, taken while its daemon may run: what a trial or a dry run works on.
+"""Takes snapshots (images) of a node's files for trials and dry runs, even while the daemon runs.
 
 An image shares the blocks of the original where the file system can do that (XFS, Btrfs, ZFS, bcachefs). Elsewhere it
 is a copy, and all copies together have a budget. Nothing here writes to an original.
@@ -33,15 +33,15 @@ _TAKEN = "taken"
 
 
 class Images:
-    """Made by `imaging`. Its methods block, and raise NoSpace image.too_large and StorageFailed."""
+    """Takes images within `imaging`. Its methods block, and raise NoSpace image.too_large and StorageFailed."""
 
     def __init__(self, directory: Path, budget_bytes: int) -> None:
         self.directory = directory
         self._left = budget_bytes
 
     def of_file(self, original: Path, name: str) -> Path:
-        """Returns the image, which has the relative path `name`."""
-        with _translating(original), original.open("rb") as source:
+        """Takes an image of a file at the relative path `name`, and returns its full path."""
+        with _translate_errors(original), original.open("rb") as source:
             return self._take(source, name)
 
     def of_database(self, original: Path, name: str) -> Path:
@@ -51,7 +51,7 @@ class Images:
         log as well, and that is taken last. A database that its daemon locks for itself is taken without: its image
         may be damaged.
         """
-        with _translating(original), original.open("rb") as source, ExitStack() as stack:
+        with _translate_errors(original), original.open("rb") as source, ExitStack() as stack:
             with suppress(apsw.Error):
                 reader = stack.enter_context(closing(apsw.Connection(str(original), flags=apsw.SQLITE_OPEN_READONLY)))
                 reader.set_busy_timeout(_BUSY_MS)
@@ -86,7 +86,7 @@ def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
     StorageFailed.
     """
     with ExitStack() as stack:
-        with _translating(directory):
+        with _translate_errors(directory):
             directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
             lock = stack.enter_context((directory / "lock").open("ab"))
             try:
@@ -102,7 +102,7 @@ def imaging(directory: Path, *, patient: bool = False) -> Iterator[Images]:
 
 
 def sweep(directory: Path) -> None:
-    """Gives back the space that a killed trial still takes. It leaves a running one alone, and raises nothing."""
+    """Removes the images that a killed trial left. Ignores a running trial, and never raises."""
     with suppress(DwError, OSError):
         if portable.exists(directory / _TAKEN):
             with imaging(directory):
@@ -110,7 +110,7 @@ def sweep(directory: Path) -> None:
 
 
 @contextmanager
-def _translating(path: Path) -> Iterator[None]:
+def _translate_errors(path: Path) -> Iterator[None]:
     try:
         yield
     except OSError as error:

@@ -43,7 +43,7 @@ from dwd.runtime.private_files import rewrite
 SUFFIX = ".migrating"
 BATCH_ROWS = 10_000
 SPACE_LEFT_BYTES = 64 * MIB
-"""What a copy must leave free when it is begun."""
+"""The space that must remain free after a working copy is created."""
 _SIDE_FILES = ("-wal", "-shm", "-journal")
 _UNHARMED = "the store is unchanged and the daemon can still use it"
 
@@ -61,7 +61,7 @@ class Store:
 
 @frozen
 class Run:
-    """What came of one migration on one file."""
+    """The result of one migration on one file."""
 
     migration: Description
     direction: Direction
@@ -73,7 +73,7 @@ class Run:
 
 @frozen
 class Migrator:
-    """Its methods block. What a migration raises comes back in its `Run`."""
+    """Runs offline migrations. Its methods block, and a migration's error is returned in its `Run`."""
 
     catalogue: Catalogue
     history: MigrationHistory
@@ -97,7 +97,7 @@ class Migrator:
         return runs
 
     def rehearse(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
-        """Runs on images whatever is due at `version`, and whatever finalising will bring. The daemon may run."""
+        """Dry-runs on images the migrations due at `version` or at finalization. The daemon may be running."""
         runs = list[Run]()
         for number, store in enumerate(stores):
             if not (known := self.catalogue.of(store.scope)) or not self.files.exists(store.path):
@@ -118,7 +118,7 @@ class Migrator:
     def rename(self, path: Path, version: int, *, dry_run: bool) -> list[Run]:
         """Gives the settings file the names that `version` has. Pass what it returns to `record`.
 
-        A dry run also tries what finalising will bring. Raises StorageFailed, InvalidArgument, Conflict.
+        A dry run also tries the renamings that finalization will apply. Raises StorageFailed, InvalidArgument, Conflict.
         """
         began, renamings = self.clock.monotonic(), self.catalogue.renamings
         try:
@@ -127,24 +127,26 @@ class Migrator:
             raise InvalidArgument(
                 "config.invalid", f"{path}: {error.strerror}", hint="run `dwd check-config`"
             ) from error
-        steps = [(one, Direction.BACKWARD) for one in reversed(renamings) if one.version > version]
-        steps += [(one, Direction.FORWARD) for one in renamings if one.version <= version or dry_run]
+        steps = [(renaming, Direction.BACKWARD) for renaming in reversed(renamings) if renaming.version > version]
+        steps += [(renaming, Direction.FORWARD) for renaming in renamings if renaming.version <= version or dry_run]
         runs = list[Run]()
-        for one, direction in steps:
-            names = one.names if direction is Direction.FORWARD else [pair[::-1] for pair in reversed(one.names)]
+        for renaming, direction in steps:
+            names = (
+                renaming.names if direction is Direction.FORWARD else [pair[::-1] for pair in reversed(renaming.names)]
+            )
             before, text = text, renamed(text, [(former, new) for former, new in names])
             rows = sum(old != new for old, new in zip(before.split("\n"), text.split("\n"), strict=True))
-            if rows and not any(run.migration.number == one.number for run in runs):
-                runs.append(Run(migration=one.description, direction=direction, target=path, rows=rows))
+            if rows and not any(run.migration.number == renaming.number for run in runs):
+                runs.append(Run(migration=renaming.description, direction=direction, target=path, rows=rows))
         if runs and not dry_run:
             rewrite(path, text.encode("utf-8-sig" if content.startswith(BOM_UTF8) else "utf-8"))
         return [replace(run, seconds=self.clock.monotonic() - began) for run in runs]
 
     def record(self, runs: Sequence[Run]) -> None:
-        """Notes in the ledger what `rename` did. It is a step of its own, because the files have different owners."""
+        """Records the results of `rename` in the history. This is separate because the files have different owners."""
         for run in runs:
             if run.direction is Direction.FORWARD:
-                self.history.add(self._row(run))
+                self.history.add(self._build_history_row(run))
             else:
                 self.history.remove(run.migration.number, str(run.target))
 
@@ -152,19 +154,19 @@ class Migrator:
         self, store: Store, version: int, direction: Direction, history: MigrationHistory | None
     ) -> Iterator[Run]:
         forward, known = direction is Direction.FORWARD, self.catalogue.of(store.scope)
-        for one in known if forward else reversed(known):
-            if (one.version <= version) != forward:
+        for migration in known if forward else reversed(known):
+            if (migration.version <= version) != forward:
                 continue
-            run = Run(migration=one.description, direction=direction, target=store.path)
+            run = Run(migration=migration.description, direction=direction, target=store.path)
             try:
-                if self._format(store) == one.format - forward:
-                    yield self._apply(one, run, history)
+                if self._read_format(store) == migration.format - forward:
+                    yield self._apply(migration, run, history)
             except DwError as error:
                 yield replace(run, error=error)
                 return
 
-    def _format(self, store: Store) -> int:
-        """A store that is missing or damaged has none: its owner makes it anew."""
+    def _read_format(self, store: Store) -> int:
+        """Returns the store's format, or 0 if it is missing or damaged, in which case its owner recreates it."""
         with suppress(Corrupt):
             return format_of(store.path, self.vfs) if self.files.exists(store.path) else 0
         return 0
@@ -182,14 +184,14 @@ class Migrator:
                 rows = copy.write(run.migration, way, migration.format - (not forward))
                 run = replace(run, rows=rows, seconds=self.clock.monotonic() - began)
                 if history is not None and forward:
-                    history.add(self._row(run))
+                    history.add(self._build_history_row(run))
                 copy.publish()
             except DwError:
                 copy.discard()
                 raise
         return run
 
-    def _row(self, run: Run) -> Applied:
+    def _build_history_row(self, run: Run) -> Applied:
         return Applied(
             number=run.migration.number,
             name=run.migration.name,
@@ -207,12 +209,15 @@ class Migrator:
 
 def format_of(path: Path, vfs: str) -> int:
     """Returns the format of a store, or 0 where it has none. Raises StorageFailed, Corrupt."""
-    with _translated(f"reading {path}"), closing(_connect(path, vfs)) as store:
+    with _translate_errors(f"reading {path}"), closing(_connect(path, vfs)) as store:
         return int(store.pragma("user_version"))
 
 
 class WorkingCopy:
-    """Call `write`, and then `publish` or `discard`. They block, and raise NoSpace, StorageFailed and Corrupt."""
+    """A copy of a store on which a migration runs.
+
+    Call `write`, then `publish` or `discard`. They block, and raise NoSpace, StorageFailed and Corrupt.
+    """
 
     def __init__(self, store: Path, files: Files, vfs: str) -> None:
         self._store = store
@@ -222,12 +227,12 @@ class WorkingCopy:
 
     def write(self, migration: Description, way: Way, to_format: int) -> int:
         """Makes a verified copy of the format asked for, and returns how many rows its batches changed."""
-        with _translated(f"applying {migration} to {self._store}"):
+        with _translate_errors(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._settle()}"
-            if not self._is_of(origin):
+            if not self._has_origin(origin):
                 self._begin(origin, way)
             with closing(_connect(self._path, self._vfs)) as copy:
-                while way.batches is not None and _batch(copy, way.batches):
+                while way.batches is not None and _apply_batch(copy, way.batches):
                     continue
                 rows: int = copy.execute("SELECT done FROM migrating").get
                 with _transaction(copy):
@@ -243,7 +248,7 @@ class WorkingCopy:
         return rows
 
     def require_room(self) -> None:
-        with _translated(f"measuring {self._store}"):
+        with _translate_errors(f"measuring {self._store}"):
             needed, free = self._store.stat().st_size + SPACE_LEFT_BYTES, self._files.free_bytes(self._store.parent)[0]
         if free < needed:
             message = f"migrating {self._store} needs {format_bytes(needed)}, but only {format_bytes(free)} is free"
@@ -266,10 +271,10 @@ class WorkingCopy:
         with closing(_connect(self._store, self._vfs)) as store:
             store.pragma("user_version")
             store.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
-        found = self._store.stat()
-        return f"{found.st_ino} {found.st_size} {found.st_mtime_ns}"
+        stat = self._store.stat()
+        return f"{stat.st_ino} {stat.st_size} {stat.st_mtime_ns}"
 
-    def _is_of(self, origin: str) -> bool:
+    def _has_origin(self, origin: str) -> bool:
         with suppress(apsw.Error), closing(_connect(self._path, self._vfs)) as copy:
             return bool(copy.execute("SELECT origin FROM migrating").get == origin)
         return False
@@ -292,7 +297,7 @@ class WorkingCopy:
                 self._files.remove(side)
 
 
-def _batch(copy: apsw.Connection, batches: Batches) -> bool:
+def _apply_batch(copy: apsw.Connection, batches: Batches) -> bool:
     """Changes the next rows. Returns whether there were any."""
     with _transaction(copy):
         after = copy.execute("SELECT after FROM migrating").get
@@ -311,14 +316,17 @@ def _connect(path: Path, vfs: str) -> apsw.Connection:
 
 @contextmanager
 def _transaction(db: apsw.Connection) -> Iterator[None]:
-    """One that fails is rolled back when its connection closes. A rollback here would hide that the disk is full."""
+    """Runs a transaction. After a failure, closing the connection rolls it back.
+
+    An explicit rollback here would hide a disk-full error.
+    """
     db.execute("BEGIN IMMEDIATE")
     yield
     db.execute("COMMIT")
 
 
 @contextmanager
-def _translated(doing: str) -> Iterator[None]:
+def _translate_errors(doing: str) -> Iterator[None]:
     try:
         yield
     except apsw.FullError as error:

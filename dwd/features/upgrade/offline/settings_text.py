@@ -24,14 +24,14 @@ def renamed(text: str, names: Iterable[tuple[str, str]]) -> str:
 
 
 def holder_of(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], str]:
-    """Returns the table in which a section or key would stand, and its name there."""
+    """Returns the table that would contain a section or key, and its name in that table."""
     section, _, name = path.rpartition(".")
     holder = tree.get(section) if section else tree
     return holder if isinstance(holder, dict) else {}, name
 
 
 def _rename(text: str, former: str, new: str) -> str:
-    expected = _parsed(text)
+    expected = _parse(text)
     holder, word = holder_of(expected, former)
     if word not in holder:
         return text
@@ -40,10 +40,10 @@ def _rename(text: str, former: str, new: str) -> str:
         raise Conflict("config.both_names", f"the file has both {former} and {new}", hint="keep one of them")
     holder[new_word] = holder.pop(word)
     # TOML has many ways to write a key. The parser says which occurrences of the word are this one.
-    found = list(re.finditer(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text))[:OCCURRENCES_MAX]
-    for one in reversed([one for one in found if _is_key(text, one, former)]):
-        text = text[: one.start()] + new_word + text[one.end() :]
-    if _parsed(text) != expected:
+    matches = list(re.finditer(rf"(?<![\w-]){re.escape(word)}(?![\w-])", text))[:OCCURRENCES_MAX]
+    for match in reversed([match for match in matches if _is_key(text, match, former)]):
+        text = text[: match.start()] + new_word + text[match.end() :]
+    if _parse(text) != expected:
         raise InvalidArgument(
             "config.not_renamed",
             f"cannot rename {former} automatically because of how it is written",
@@ -52,14 +52,14 @@ def _rename(text: str, former: str, new: str) -> str:
     return text
 
 
-def _is_key(text: str, found: re.Match[str], path: str) -> bool:
+def _is_key(text: str, match: re.Match[str], path: str) -> bool:
     try:
-        return _PROBE in holder_of(_parsed(text[: found.start()] + _PROBE + text[found.end() :]), path)[0]
+        return _PROBE in holder_of(_parse(text[: match.start()] + _PROBE + text[match.end() :]), path)[0]
     except InvalidArgument:
         return False
 
 
-def _parsed(text: str) -> dict[str, Any]:
+def _parse(text: str) -> dict[str, Any]:
     try:
         return parse_toml(text)
     except ValueError as error:

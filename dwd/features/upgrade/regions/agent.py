@@ -72,7 +72,7 @@ class RegionAgent:
             SteerRegion: self._steer,
             RollRegion: self._roll,
             DismissRegion: self._dismiss,
-            AskClaimant: self._claimant,
+            AskClaimant: self._read_claimant,
         }
 
     async def answer(self, asker: Region, request: Ask[A]) -> A:
@@ -86,12 +86,12 @@ class RegionAgent:
         return await self._links.ask(region, request, deadline=self._clock.monotonic() + seconds)
 
     async def consent(self) -> Consent:
-        found = await self._consents.find(OWN)
-        return found.value if found else Consent()
+        record = await self._consents.find(OWN)
+        return record.value if record else Consent()
 
     async def allow(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
         """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
-        if unknown := [one for one in waivable if one not in WAIVABLE]:
+        if unknown := [check for check in waivable if check not in WAIVABLE]:
             raise bad_arguments(
                 f"{unknown[0][:40]!r} cannot be waived", f"checks that can be waived: {', '.join(sorted(WAIVABLE))}"
             )
@@ -110,14 +110,14 @@ class RegionAgent:
         if federation is None or not versions.passed or target.series == self._series().name:
             return versions
         others = federation.others()
-        found = list(zip(others, await asyncio.gather(*map(self._series_of, others)), strict=True))
+        region_series = list(zip(others, await asyncio.gather(*map(self._query_series, others)), strict=True))
         if faults := [
             f"region {region.name} is at {series}, which is not compatible with {target}"
-            for region, series in found
+            for region, series in region_series
             if series and skips_a_series(Release.parse(f"{series}.0"), target)
         ]:
             return failed(Check.VERSIONS, faults, f"upgrade that region to {self._series().name} and finalize it first")
-        if silent := [region.name for region, series in found if not series]:
+        if silent := [region.name for region, series in region_series if not series]:
             hint = (
                 f"no response from region {first_few(silent)}: it must run {self._series().name} or later "
                 "when it returns"
@@ -125,8 +125,8 @@ class RegionAgent:
             return replace(versions, hint=hint)
         return versions
 
-    async def _series_of(self, region: Region) -> str:
-        """Returns nothing for a region that does not answer. A second attempt avoids a node that hangs."""
+    async def _query_series(self, region: Region) -> str:
+        """Returns the region's series, or an empty string if it is unreachable. Retries once in case a node hangs."""
         for _ in range(2):
             try:
                 answer = await self._links.ask(region, AskClaimant(), deadline=self._clock.monotonic() + SERIES_SECONDS)
@@ -138,9 +138,9 @@ class RegionAgent:
         return ""
 
     async def _plan(self, asker: Region, request: PlanRegion) -> RegionPlan:
-        arguments = _by_name(request.arguments)
+        arguments = _index_by_name(request.arguments)
         target = parse_spec(arguments).target
-        phase = _phase_towards(await self._upgrades.newest(), target)
+        phase = _get_phase_for_target(await self._upgrades.newest(), target)
         if phase in UPGRADED:
             return RegionPlan(upgraded=True)
         claims.require_consent(await self.consent(), target, asker=asker, own=self._own())
@@ -156,14 +156,14 @@ class RegionAgent:
         return RegionPlan(warnings=plan.warnings)
 
     async def _steer(self, asker: Region, request: SteerRegion) -> RegionProgress:
-        return await self._progress(await self._claim(asker, request.warrant, request.percent))
+        return await self._read_progress(await self._claim(asker, request.warrant, request.percent))
 
     async def _roll(self, asker: Region, request: RollRegion) -> RegionProgress:
         claim = await self._claim(asker, request.warrant, None)
-        progress = await self._progress(claim)
+        progress = await self._read_progress(claim)
         if progress.phase or progress.rolls:
             return progress
-        arguments = _by_name(request.arguments) | {"target": claim.warrant.target}
+        arguments = _index_by_name(request.arguments) | {"target": claim.warrant.target}
         claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
         await self._jobs.start(
             ROLL,
@@ -174,19 +174,19 @@ class RegionAgent:
         return replace(progress, rolls=True)
 
     async def _dismiss(self, asker: Region, request: DismissRegion) -> RegionProgress:
-        upgraded = _phase_towards(await self._upgrades.newest(), request.warrant.target) in UPGRADED
+        upgraded = _get_phase_for_target(await self._upgrades.newest(), request.warrant.target) in UPGRADED
         await self._change(lambda old: claims.dismissed(old, request.warrant, asker=asker, upgraded=upgraded))
         return RegionProgress()
 
-    async def _claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
+    async def _read_claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
         claim = (await self.consent()).live_claim
-        found = Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
-        return replace(found, series=self._series().name)
+        claimant = Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
+        return replace(claimant, series=self._series().name)
 
     async def _claim(self, asker: Region, warrant: Warrant, percent: int | None) -> Claim:
         """Claims this region for a job, which adopts any running upgrade to the same release."""
         newest = await self._upgrades.newest()
-        adopted = _phase_towards(newest, warrant.target) is not None
+        adopted = _get_phase_for_target(newest, warrant.target) is not None
         after = 0 if newest is None else newest.number - adopted
 
         def change(old: Consent) -> Consent:
@@ -197,7 +197,7 @@ class RegionAgent:
 
         return cast("Claim", (await self._change(change)).claim)
 
-    async def _progress(self, claim: Claim) -> RegionProgress:
+    async def _read_progress(self, claim: Claim) -> RegionProgress:
         # Jobs are read first: one that ends between the two reads has left its upgrade behind.
         live = await self._jobs.page(over=False, limit=1_000, deadline=self._clock.monotonic() + CALL_SECONDS)
         upgrade = claims.upgrade_of(claim, await self._upgrades.history())
@@ -211,13 +211,13 @@ class RegionAgent:
         )
 
     async def _change(self, change: Callable[[Consent], Consent]) -> Consent:
-        """Writes only what is new, because a job asks every few seconds."""
+        """Updates the consent record. Skips the write if nothing changed, because jobs poll every few seconds."""
 
         async def attempt() -> Consent:
-            kept = await self._consents.find(OWN)
-            old = kept.value if kept else Consent()
+            record = await self._consents.find(OWN)
+            old = record.value if record else Consent()
             if (new := change(old)) != old:
-                await self._consents.put(OWN, new, expected=kept.revision if kept else ABSENT)
+                await self._consents.put(OWN, new, expected=record.revision if record else ABSENT)
             return new
 
         return await until_uncontended(CONSENTS, attempt)
@@ -230,12 +230,12 @@ class RegionAgent:
         return federation.own
 
 
-def _phase_towards(upgrade: Upgrade | None, target: str) -> Phase | None:
-    """Returns None unless the upgrade leads to that release, or has led there."""
+def _get_phase_for_target(upgrade: Upgrade | None, target: str) -> Phase | None:
+    """Returns the upgrade's phase, or None if it has another target or was rolled back."""
     if upgrade is None or upgrade.order.target != target or upgrade.phase is Phase.ROLLED_BACK:
         return None
     return upgrade.phase
 
 
-def _by_name(arguments: Sequence[JobArgument]) -> dict[str, str]:
-    return {one.name: one.value for one in arguments}
+def _index_by_name(arguments: Sequence[JobArgument]) -> dict[str, str]:
+    return {argument.name: argument.value for argument in arguments}

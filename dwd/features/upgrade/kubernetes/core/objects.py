@@ -1,4 +1,4 @@
-"""Reads what dwd needs to know of a StatefulSet and of its pods. The tag of their image is their release."""
+"""Parses a StatefulSet and its pods. The image tag gives the release."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 from dwd.base.releases import Release
 
 Document = dict[str, Any]
-"""An object of Kubernetes, or a patch for one, as its JSON has it."""
+"""A Kubernetes object or patch, as parsed JSON."""
 
 DAEMON = "dwd"
 PREPARE = "prepare"
@@ -62,7 +62,7 @@ class Pod:
 
 
 def stateful_set_of(document: Document) -> StatefulSet:
-    """Raises InvalidArgument where it does not look as the chart made it."""
+    """Parses a StatefulSet. Raises InvalidArgument if it does not match the Helm chart."""
     metadata, spec = document["metadata"], document["spec"]
     repository, release = _split(daemon_of(spec["template"]["spec"])["image"])
     strategy = spec["updateStrategy"]
@@ -78,7 +78,7 @@ def stateful_set_of(document: Document) -> StatefulSet:
 
 
 def pod_of(document: Document) -> Pod:
-    """Raises InvalidArgument where it does not look as the chart made it."""
+    """Parses a pod. Raises InvalidArgument if it does not match the Helm chart."""
     status = document.get("status", {})
     daemon = named(status.get("containerStatuses", ()), DAEMON) or {}
     prepare = named(status.get("initContainerStatuses", ()), PREPARE) or {}
@@ -95,11 +95,11 @@ def pod_of(document: Document) -> Pod:
 
 def daemon_of(pod_spec: Document) -> Document:
     """Returns the daemon's container. Raises InvalidArgument."""
-    if (found := named(pod_spec["containers"], DAEMON)) is None:
+    if (container := named(pod_spec["containers"], DAEMON)) is None:
         raise InvalidArgument(
             "kubernetes.foreign", f"the pods have no container named {DAEMON}", hint="install them with the Helm chart"
         )
-    return found
+    return container
 
 
 def named(entries: list[Document], name: str) -> Document | None:

@@ -32,18 +32,18 @@ def current(pod: Document, image: str, now_unix_ms: int) -> str | None:
 
     If no more containers may be added to the pod, the last result is used regardless of its age.
     """
-    examiners = _examiners(pod)
-    last = next((one["name"] for one in reversed(examiners) if one["image"] == image), None)
+    examiners = _list_check_containers(pod)
+    last = next((container["name"] for container in reversed(examiners) if container["image"] == image), None)
     if last is None:
         return None
-    ended = _state(pod, last).get("terminated", {}).get("finishedAt")
+    ended = _get_container_state(pod, last).get("terminated", {}).get("finishedAt")
     stale = ended and now_unix_ms - unix_ms_of(ended) > FRESH_SECONDS * 1000
     return None if stale and len(examiners) < EXAMINATIONS_MAX else str(last)
 
 
 def addition(pod: Document, image: str) -> Document:
     """Returns the patch that adds an ephemeral container. Raises SafetyRefused if the pod has too many."""
-    metadata, daemon, count = pod["metadata"], daemon_of(pod["spec"]), len(_examiners(pod))
+    metadata, daemon, count = pod["metadata"], daemon_of(pod["spec"]), len(_list_check_containers(pod))
     if count >= EXAMINATIONS_MAX:
         raise SafetyRefused(
             "kubernetes.examined_often",
@@ -61,8 +61,11 @@ def addition(pod: Document, image: str) -> Document:
 
 
 def answer(pod: Document, container: str, image: str) -> Fitness | None:
-    """Returns None until the container has ended. Raises NotFound without the image, Corrupt without a report."""
-    state, name = _state(pod, container), pod["metadata"]["name"]
+    """Returns the container's report, or None until it exits.
+
+    Raises NotFound if the image cannot be pulled, and Corrupt if there is no report.
+    """
+    state, name = _get_container_state(pod, container), pod["metadata"]["name"]
     if (reason := state.get("waiting", {}).get("reason")) in _NO_IMAGE:
         raise NotFound(
             "kubernetes.no_image",
@@ -82,7 +85,7 @@ def answer(pod: Document, container: str, image: str) -> Fitness | None:
 
 
 def report(fitness: Fitness) -> bytes:
-    """Returns what `answer` reads. Faults that do not fit are counted instead."""
+    """Encodes the termination message that `answer` parses. Faults that do not fit are only counted."""
     faults = [fault.encode("ascii", "replace").decode()[:FAULT_CHARACTERS_MAX] for fault in fitness.faults]
     shown, rest = len(faults), list[str]()
     while len(text := to_json(replace(fitness, faults=(*faults[:shown], *rest)))) > REPORT_BYTES_MAX and shown:
@@ -91,11 +94,13 @@ def report(fitness: Fitness) -> bytes:
     return text
 
 
-def _examiners(pod: Document) -> list[Document]:
-    found = [one for one in pod["spec"].get("ephemeralContainers", ()) if one["name"].startswith(PREFIX)]
-    return sorted(found, key=lambda one: (len(one["name"]), one["name"]))  # a merge patch does not keep their order
+def _list_check_containers(pod: Document) -> list[Document]:
+    checks = [entry for entry in pod["spec"].get("ephemeralContainers", ()) if entry["name"].startswith(PREFIX)]
+    return sorted(
+        checks, key=lambda entry: (len(entry["name"]), entry["name"])
+    )  # a merge patch does not keep their order
 
 
-def _state(pod: Document, container: str) -> Document:
+def _get_container_state(pod: Document, container: str) -> Document:
     status = named(pod.get("status", {}).get("ephemeralContainerStatuses", ()), container) or {}
     return dict(status.get("state", {}))

@@ -26,7 +26,10 @@ class Switch:
 
 
 def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: Release) -> Switch:
-    """`pods` are those that exist, by ordinal. Raises NotFound, and SafetyRefused where other pods would change too."""
+    """Plans the switch of one pod. `pods` holds the existing pods, keyed by ordinal.
+
+    Raises NotFound, and SafetyRefused if other pods would change too.
+    """
     if ordinal >= found.replicas:
         raise NotFound(
             "kubernetes.scaled_away",
@@ -38,7 +41,7 @@ def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: R
     going_back = found.partition is None and release == found.release
     if going_back or release < max((found.release, *(pod.release for pod in pods.values()))):
         stale = own if own is not None and own.release != release and not own.ending else None
-        return Switch(changes=_changes(found, release, None if others else 0), delete=stale)
+        return Switch(changes=_build_patch(found, release, None if others else 0), delete=stale)
     if others and others[-1] > ordinal:
         raise SafetyRefused(
             "kubernetes.out_of_order",
@@ -49,13 +52,13 @@ def switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: R
             ),
         )
     partition = min(ordinal, found.partition or 0) if found.release == release else ordinal
-    return Switch(changes=_changes(found, release, partition), delete=None)
+    return Switch(changes=_build_patch(found, release, partition), delete=None)
 
 
 def installation(found: StatefulSet, pod: Pod, ordinal: int) -> Installation:
-    """A pod that the controller is about to replace counts as switched, and as not running yet.
+    """Returns the pod's release and state. A pod about to be replaced counts as switched but not running.
 
-    Each switch makes a new pod, so the pod's age and its restarts tell of the time since the last one.
+    Each switch creates a new pod, so its age and restart count cover the time since the last switch.
     """
     replaced = pod.ending if found.partition is None else ordinal >= found.partition
     if replaced and pod.release != found.release:
@@ -72,10 +75,10 @@ def installation(found: StatefulSet, pod: Pod, ordinal: int) -> Installation:
     )
 
 
-def _changes(found: StatefulSet, release: Release, partition: int | None) -> Document | None:
-    if (found.release, found.partition) == (release, partition):
+def _build_patch(stateful_set: StatefulSet, release: Release, partition: int | None) -> Document | None:
+    if (stateful_set.release, stateful_set.partition) == (release, partition):
         return None
-    image = found.image(release)
+    image = stateful_set.image(release)
     containers = {
         "initContainers": [{"name": PREPARE, "image": image}],
         "containers": [{"name": DAEMON, "image": image}],
@@ -85,6 +88,6 @@ def _changes(found: StatefulSet, release: Release, partition: int | None) -> Doc
     else:
         strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": partition}}
     return {
-        "metadata": {"resourceVersion": found.resource_version},
+        "metadata": {"resourceVersion": stateful_set.resource_version},
         "spec": {"updateStrategy": strategy, "template": {"spec": containers}},
     }

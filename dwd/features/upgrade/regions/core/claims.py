@@ -1,7 +1,7 @@
-"""Who may steer a region, and which weight it has.
+"""Decides which job controls a region's upgrade, and the region's traffic weight.
 
-Invariants: one job at a time steers a region. A runner that lost its lease changes nothing once its heir was heard.
-A region is never left without clients while no other can take them.
+Invariants: only one job controls a region at a time. A runner that lost its lease is fenced once its successor has made
+contact. A region keeps its clients while no other region can take them.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SUPERSEDED = "upgrade.superseded_runner"
 
 
 def require_consent(consent: Consent, target: str, *, asker: Region, own: Region) -> None:
-    """A region needs no consent of its own. Raises PermissionDenied."""
+    """Raises PermissionDenied if another region requests an upgrade that this one has not allowed."""
     if asker.number != own.number and consent.target != target:
         raise PermissionDenied(
             "upgrade.not_allowed",
@@ -31,7 +31,7 @@ def require_consent(consent: Consent, target: str, *, asker: Region, own: Region
 
 
 def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, own: Region) -> None:
-    """Consent to a release is no consent to skip the checks that guard this region. Raises PermissionDenied."""
+    """Raises PermissionDenied if another region waives checks without this one's explicit consent."""
     if asker.number != own.number and not set(waived) <= set(consent.waivable):
         flags = " ".join(f"--waive {check[:40]}" for check in waived[:16])
         raise PermissionDenied(
@@ -63,7 +63,10 @@ def claimed(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, a
 
 
 def shifted(claim: Claim, percent: int, now_ms: int) -> Claim:
-    """Tallies are kept by the minute. The one in which the weight fell is never judged: it holds the misses before."""
+    """Returns the claim with a new traffic weight.
+
+    SLOs are counted per minute. The minute in which the weight fell is ignored, because it includes earlier misses.
+    """
     if not 0 <= percent <= FULL:
         raise InvalidArgument("upgrade.weight", f"a weight must be between 0 and {FULL} percent")
     if percent == claim.percent:
@@ -91,19 +94,19 @@ def withdrawn(consent: Consent) -> Consent:
 
 def upgrade_of(claim: Claim, history: Sequence[Upgrade]) -> Upgrade | None:
     """Returns the upgrade that the claim is about. A region may install a patch while it waits for its turn."""
-    since = (one for one in reversed(history) if one.number > claim.after_upgrade)
-    return next((one for one in since if one.order.target == claim.warrant.target), None)
+    since = (upgrade for upgrade in reversed(history) if upgrade.number > claim.after_upgrade)
+    return next((upgrade for upgrade in since if upgrade.order.target == claim.warrant.target), None)
 
 
 def has_clients(region: Region) -> bool:
-    """Returns whether load balancers send it clients, as far as the charter says."""
+    """Returns whether load balancers send clients to the region, according to the federation config."""
     return region.takes_writes and not region.seeding and not region.successor
 
 
 def takers(matrix: Matrix, region: Region) -> list[Region]:
-    """Returns the other regions that are heard, have clients, and exchange changes."""
+    """Returns the other regions that can take this one's clients: reachable, serving and replicating."""
     if not matrix.reports:
         return []
     lost = matrix.out_of_reach()
     others = matrix.federation.charter.stand_ins(region)
-    return [one for one in others if has_clients(one) and one.state is RegionState.ACTIVE and one.name not in lost]
+    return [peer for peer in others if has_clients(peer) and peer.state is RegionState.ACTIVE and peer.name not in lost]

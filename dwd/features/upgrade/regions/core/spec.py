@@ -34,7 +34,7 @@ class RolloutSpec:
         """Returns the regions in order: by default, witnesses first and the local region last. Raises NotFound."""
         if self.regions:
             return [federation.charter.named(name) for name in self.regions]
-        return [*sorted(federation.others(), key=lambda one: (not one.witness, one.name)), federation.own]
+        return [*sorted(federation.others(), key=lambda region: (not region.witness, region.name)), federation.own]
 
 
 def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
@@ -48,12 +48,12 @@ def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
     hold = parse_number(arguments.get("hold", str(HOLD_SECONDS)))
     if hold is None or hold > DAY_SECONDS:
         raise bad_arguments("hold is out of range", f"specify 0 to {DAY_SECONDS} seconds")
-    gates = set(_words(arguments.get("approve", GATES)))
+    gates = set(_split_list(arguments.get("approve", GATES)))
     if gates != {"none"} and not (gates and gates <= set(map(str, RAMP_WEIGHTS))):
         raise bad_arguments(
             "invalid weight to approve", f"specify one or more of {', '.join(map(str, RAMP_WEIGHTS))}, or none"
         )
-    regions = _words(arguments.get("regions", ""))
+    regions = _split_list(arguments.get("regions", ""))
     if len(set(regions)) < len(regions):
         raise bad_arguments("a region is listed twice", "list each region once, in upgrade order")
     return RolloutSpec(
@@ -65,5 +65,5 @@ def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
     )
 
 
-def _words(text: str) -> tuple[str, ...]:
+def _split_list(text: str) -> tuple[str, ...]:
     return tuple(text.replace(",", " ").split())

@@ -36,16 +36,16 @@ def advance_ramp(
         return leg
     if leg.percent == FULL:
         return replace(leg, stage=RegionStage.DONE)
-    rung = next(one for one in RAMP_WEIGHTS if one > leg.percent)
-    if (rung in gates or leg.reason) and rung not in {one.percent for one in leg.approvals}:
-        return replace(leg, awaits=rung)
-    return replace(leg, percent=rung, reason="") if in_step else leg
+    next_weight = next(weight for weight in RAMP_WEIGHTS if weight > leg.percent)
+    if (next_weight in gates or leg.reason) and next_weight not in {approval.percent for approval in leg.approvals}:
+        return replace(leg, awaits=next_weight)
+    return replace(leg, percent=next_weight, reason="") if in_step else leg
 
 
 def approved(rollout: RegionalRollout, region: str, approval: Approval) -> RegionalRollout:
     """Approves the weight that awaits approval. It is idempotent, and raises Conflict for any other weight."""
-    leg = next((one for one in rollout.legs if one.region == region), None)
-    if leg is not None and approval.percent in {one.percent for one in leg.approvals}:
+    leg = next((step for step in rollout.legs if step.region == region), None)
+    if leg is not None and approval.percent in {given.percent for given in leg.approvals}:
         return rollout
     if leg is None or not leg.awaits or leg.awaits != approval.percent:
         raise Conflict(

@@ -16,7 +16,7 @@ REGIONS = "upgrade.regions"
 CONSENTS = "upgrade.consent"
 FULL = 100
 RAMP_WEIGHTS = (5, 10, 25, 50, 75, FULL)
-"""The weights by which a region gets its clients back, in percent of its usual one."""
+"""The steps by which a region's traffic is restored, in percent of its usual weight."""
 UPGRADED = frozenset({Phase.UPGRADED, Phase.FINALIZING, Phase.FINALIZED})
 """In these phases every node of a region runs the new release."""
 
@@ -48,11 +48,11 @@ class RegionStep:
     """Its weight is left alone: it has no clients, or no other region can take them."""
     stage: RegionStage = RegionStage.WAITING
     percent: int = FULL
-    """The weight that it is to have. The job writes it here first, and tells the region then."""
+    """The desired weight. The job stores it here before sending it to the region."""
     awaits: int = 0
     """The weight that needs an approval now; 0 for none."""
     approvals: tuple[Approval, ...] = ()
-    """Those since it last missed an SLO."""
+    """The approvals given since the region last missed an SLO."""
     reason: str = ""
     """Why it failed, or which SLO it missed."""
 
@@ -66,15 +66,15 @@ class RegionalRollout:
     legs: tuple[RegionStep, ...]
 
     def leg(self, region: str) -> RegionStep:
-        return next(one for one in self.legs if one.region == region)
+        return next(step for step in self.legs if step.region == region)
 
     def with_leg(self, leg: RegionStep) -> RegionalRollout:
-        return replace(self, legs=tuple(leg if one.region == leg.region else one for one in self.legs))
+        return replace(self, legs=tuple(leg if step.region == leg.region else step for step in self.legs))
 
 
 @frozen
 class Warrant:
-    """Names the job that asks a region, and its lease. A region refuses a runner once it has heard a later one."""
+    """A fencing token: the requesting job and its lease epoch. A region rejects tokens older than its latest."""
 
     target: str
     job: int
@@ -83,19 +83,19 @@ class Warrant:
 
 @frozen
 class Claim:
-    """Which job steers this region, and what it has ordered."""
+    """The job that controls this region's upgrade, and the weight that it has set."""
 
     region: str
-    """The one that runs the job."""
+    """The region that runs the job."""
     warrant: Warrant
     after_upgrade: int
-    """The number of the last upgrade here that is none of the job's business."""
+    """The number of the last local upgrade that does not belong to the job."""
     percent: int = FULL
     shifted_unix_ms: int = 0
     judged_since: int = 0
     """The SLOs are judged from this minute on, in Unix seconds."""
     ended: bool = False
-    """It is kept, so that a late request of the same job is refused."""
+    """An ended claim is retained so that a late request from the same job is rejected."""
 
 
 @frozen
@@ -116,15 +116,15 @@ class Consent:
 
 @frozen
 class RegionProgress:
-    """How a claimed region stands."""
+    """The upgrade status and traffic weight of a claimed region."""
 
     percent: int = FULL
     held_ms: int = 0
     """For how long it has had that weight, by its own clock."""
     phase: str = ""
-    """That of its upgrade (`dwd.features.upgrade.core.values.Phase`). It is empty before there is one."""
+    """The upgrade's `dwd.features.upgrade.core.values.Phase`, or empty if none has started."""
     reason: str = ""
-    """Why that stopped or went back."""
+    """Why the upgrade stopped or was rolled back."""
     misses: str = ""
     """Which SLOs it misses at this weight."""
     rolls: bool = False
