@@ -1,4 +1,4 @@
-"""The job "upgrade.roll" brings every node to a release, and leaves the way back open.
+"""The job "upgrade.roll" brings every node to a release, and keeps a rollback possible.
 
     open the upgrade    takes the next number, or takes over the upgrade that it resumes
     switch the canary   one node changes its release
@@ -55,11 +55,11 @@ WAVES_SHOWN = 12
 LOOK_SECONDS = 2.0
 SILENCE_SECONDS = 30.0
 RECENT_SECONDS = 60
-"""A fault that begins late would drown in the whole soak, so the last minute is also judged by itself."""
+"""The last minute is also evaluated separately, because a late fault would be averaged away over the whole soak."""
 
 
 class RollKind:
-    """`findings` makes the pre-flight checks. `series` tells what the cluster is finalised at."""
+    """Implements the job. `findings` runs the pre-flight checks, and `series` returns the finalized series."""
 
     name = ROLL
 
@@ -87,7 +87,7 @@ class RollKind:
         upgrade = Upgrade(
             number=0,
             order=spec,
-            source=await self._source(spec, snapshot),
+            source=await self._find_source_release(spec, snapshot),
             phase=Phase.CANARY,
             canary=choose_canary(snapshot, spec.target, wanted=wanted, sequence=sequence),
         )
@@ -106,10 +106,10 @@ class RollKind:
                     raise await abort.stop(self._context, job, upgrade, trouble.reason)
                 turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=trouble.reason)
                 upgrade = await abort.keep(self._context, job, turned)
-            raise _went_back(await abort.roll_back(self._context, job, upgrade))
+            raise _make_rolled_back_error(await abort.roll_back(self._context, job, upgrade))
 
     async def verify(self, job: RunningJob) -> None:
-        """The last step has seen every node arrive. It is not done again, for a finalisation may have begun."""
+        """Concludes the job. The last step verified every node; rechecking could race with finalization."""
         upgrade = await self._store.require_newest()
         then = "" if upgrade.is_patch else "; rollback stays possible until `dwctl upgrade finalize`"
         job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
@@ -164,9 +164,10 @@ class RollKind:
         await self._store.change(planned.number, take_over, fence=job.fence)
 
     def _require_not_finalized(self, planned: Upgrade) -> None:
-        """Finalising needs no upgrade on record, so it may have begun since the plan. No node could go back then.
+        """Raises Conflict if finalization has begun since the plan, because no node could then be rolled back.
 
-        Each of the two jobs looks for the other, and the copy of control that shows the later one shows both.
+        Finalization needs no recorded upgrade, so each job checks for the other. A control replica that shows the later
+        job shows both.
         """
         finalizing = any(row.kind == FINALIZE for row in self._context.meta.view.live_jobs())
         if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):
@@ -199,16 +200,16 @@ class RollKind:
         spec = upgrade.order
         waves = forecast(
             snapshot,
-            [name for name, one in snapshot.nodes.items() if one.release != spec.target and name != upgrade.canary],
+            [name for name, node in snapshot.nodes.items() if node.release != spec.target and name != upgrade.canary],
             goal=self._context.cluster.weakest_goal(),
             at_once=spec.at_once,
             sequence=self._context.sequence(spec.method, back=False),
         )
-        shown = [" + ".join(one.name for one in wave) for wave in islice(waves, WAVES_SHOWN + 1)]
+        shown = [" + ".join(node.name for node in wave) for wave in islice(waves, WAVES_SHOWN + 1)]
         listed = ", ".join(shown[:WAVES_SHOWN]) + (", and so on" if len(shown) > WAVES_SHOWN else "")
         return JobPlan(
             steps=STEPS,
-            lines=_lines(upgrade, len(snapshot.nodes)),
+            lines=_describe_plan(upgrade, len(snapshot.nodes)),
             warnings=warnings,
             estimates=(f"order after the canary, based on the current leaders: {listed}",) if shown else (),
             total=len(snapshot.nodes),
@@ -219,11 +220,11 @@ class RollKind:
     def _require_change(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
         """The pre-flight would block this too. But an upgrade of regions has to tell it from a blocker."""
         finalized = Release.parse(spec.target).series == self._series().name
-        if finalized and all(one.release == spec.target for one in snapshot.nodes.values()):
+        if finalized and all(node.release == spec.target for node in snapshot.nodes.values()):
             raise Conflict(NOTHING_TO_DO, f"every node already runs {spec.target}", hint="see `dwctl node list`")
 
-    async def _source(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> str:
-        running = Counter(one.release for one in snapshot.nodes.values() if one.release not in {"", spec.target})
+    async def _find_source_release(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> str:
+        running = Counter(node.release for node in snapshot.nodes.values() if node.release not in {"", spec.target})
         if len(running) > 1:
             message = f"the nodes run {first_few(sorted(running))}, so there is no single release to roll back to"
             raise Conflict("upgrade.mixed", message, hint="switch them to one release first with `dwd slot activate`")
@@ -236,7 +237,7 @@ class RollKind:
         return await self._context.last_release(series, spec.method)
 
 
-def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
+def _describe_plan(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
     spec = upgrade.order
     failing = "stops the upgrade" if spec.on_failure is OnFailure.STOP else "rolls back every node"
     if upgrade.is_patch:
@@ -257,7 +258,7 @@ def _lines(upgrade: Upgrade, nodes: int) -> tuple[str, ...]:
     )
 
 
-def _went_back(upgrade: Upgrade) -> DwError:
+def _make_rolled_back_error(upgrade: Upgrade) -> DwError:
     message = f"the upgrade to {upgrade.order.target} was rolled back: {upgrade.reason}"
     return Conflict(
         "upgrade.rolled_back", message, hint=f"the cluster keeps serving on {upgrade.source}; see the node's log"
@@ -273,7 +274,7 @@ class SoakResult:
 
 
 class Soak:
-    """Works for one runner."""
+    """Monitors the canary for one job runner."""
 
     def __init__(self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade) -> None:
         self._cluster, self._clock, self._job, self._upgrade = context.cluster, context.clock, job, upgrade
@@ -283,14 +284,14 @@ class Soak:
         self._suspicion = ""
 
     async def verdict(self) -> SoakResult:
-        if fault := await self._first_fault():
+        if fault := await self._watch_for_fault():
             return SoakResult(passed=False, text=fault)
         if self._watch.seconds < STEP:
             return SoakResult(passed=True, text=f"{self._canary} was monitored too briefly to evaluate its requests")
-        served = await self._cluster.served(self._window())
+        served = await self._cluster.served(self._compute_window())
         return SoakResult(passed=True, text=evidence(served, self._canary, self._watch))
 
-    async def _first_fault(self) -> str:
+    async def _watch_for_fault(self) -> str:
         heard_at = self._clock.monotonic()
         while True:
             snapshot = await self._cluster.snapshot()
@@ -298,11 +299,11 @@ class Soak:
             if node is None:
                 return "it was removed from the cluster"
             if node.answers:
-                if fault := self._unsound(node, now_ms):
+                if fault := self._find_node_fault(node, now_ms):
                     return fault
                 self._watch = self._watch.after(snapshot, self._canary, seconds=now - heard_at, now_ms=now_ms)
                 heard_at, left = now, self._seconds - self._watch.seconds
-                if (fault := leak(self._watch) or await self._clients_suffer(last=left <= 0)) or left <= 0:
+                if (fault := leak(self._watch) or await self._find_regression(last=left <= 0)) or left <= 0:
                     return fault
                 blocker = f"{self._canary} is being monitored for another {format_duration(round(left))}"
                 await self._job.report(blocker=blocker, cursor=to_json(self._watch), flush=self._watch.looks == 1)
@@ -310,18 +311,18 @@ class Soak:
                 return f"it has not responded for {format_duration(SILENCE_SECONDS)}"
             await self._job.wait(max(LOOK_SECONDS, poll_seconds(snapshot, 0)))
 
-    def _unsound(self, node: NodeSnapshot, now_ms: int) -> str:
+    def _find_node_fault(self, node: NodeSnapshot, now_ms: int) -> str:
         if node.release != self._upgrade.order.target:
             return f"it is running {node.release} again"
         if restarted(self._watch, node.uptime_seconds, now_ms):
             return f"its daemon exited after {format_duration(round(self._watch.uptime_seconds))}"
         return child_fault(self._watch, node, now_ms) or next(iter(node.faults), "")
 
-    async def _clients_suffer(self, *, last: bool) -> str:
-        """Judges once for each sample of the metrics. Before the end, a fault has to show twice in a row."""
+    async def _find_regression(self, *, last: bool) -> str:
+        """Checks for regressions once per metric sample. Until the last check, a fault must appear twice in a row."""
         if self._watch.seconds < STEP or not (last or self._watch.seconds - self._judged_at >= STEP):
             return ""
-        self._judged_at, whole = self._watch.seconds, self._window()
+        self._judged_at, whole = self._watch.seconds, self._compute_window()
         fault = regression(await self._cluster.served(whole), self._canary)
         if not fault and whole > RECENT_SECONDS:
             fault = regression(await self._cluster.served(RECENT_SECONDS), self._canary)
@@ -329,6 +330,8 @@ class Soak:
         confirmed, self._suspicion = last or bool(self._suspicion), fault
         return fault if confirmed else ""
 
-    def _window(self) -> int:
-        """The last sample is up to one step old. A window of one step less leaves the restart out."""
+    def _compute_window(self) -> int:
+        """Returns the query window in seconds. It is one step shorter to exclude the restart, as samples lag by up to a
+        step.
+        """
         return max(1, int(self._watch.seconds) // STEP - 1) * STEP

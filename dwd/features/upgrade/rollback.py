@@ -1,7 +1,7 @@
 """The job "upgrade.rollback" brings every node back to the release that it ran before the newest upgrade.
 
     take the upgrade over     a job that still rolls is cancelled
-    lower the active version  only after finalising; migrations run backward
+    lower the active version  only after finalizing; migrations run backward
     roll back                 nodes that are down or have failed come first, and the others follow in waves
 
 It takes no arguments. All data that was written meanwhile stays.
@@ -40,7 +40,7 @@ CHECK_SECONDS = 4.0
 """The status waits this long for the plan of a rollback. It must also work while the cluster is broken."""
 UNCHECKED = "unknown: the checks did not finish; run `dwctl upgrade rollback --dry-run`"
 FINALIZED = "(finalised at dwd "  # stored text
-"""Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version mends that."""
+"""Release 1.0 quotes this from a node's data and identity when it refuses them. Lowering the version fixes that."""
 
 
 @frozen
@@ -62,11 +62,11 @@ class RollbackKind:
                 "a rollback takes no arguments", "omit the arguments; a rollback always reverts the latest upgrade"
             )
         upgrade = await self._store.require_newest()
-        _require_not_back(upgrade)
-        _require_neighbours(upgrade)
+        _require_not_rolled_back(upgrade)
+        _require_adjacent_series(upgrade)
         await self._require_no_finalizing(upgrade)
         lowers = is_raised(upgrade)
-        lowering = await self._lowering(upgrade) if lowers else ()
+        lowering = await self._plan_lowering(upgrade) if lowers else ()
         await self._require_installed(upgrade)
         if lowers and not force and Release.parse(upgrade.source) < FIRST_RUNNER:
             await self._require_known_settings(upgrade)
@@ -99,7 +99,7 @@ class RollbackKind:
             if job.step_name == WAVES:
                 await abort.roll_back(self._context, job, upgrade, forced=details.forced)
             elif upgrade.lowering:
-                await self._way_back.go_back(job, _version(upgrade.source))
+                await self._way_back.go_back(job, _get_version(upgrade.source))
                 await abort.keep(self._context, job, replace(upgrade, lowering=False))
 
     async def verify(self, job: RunningJob) -> None:
@@ -115,45 +115,45 @@ class RollbackKind:
         await abort.cancelled(self._context, job)
 
     async def _take_over(self, job: RunningJob, details: Details) -> None:
-        """The other job is cancelled first, so that its runner is fenced before any node moves."""
-        seen, own = await self._store.require_newest(), await self._context.live_job(job.id)
-        if seen.job == job.id:
+        """Takes over the upgrade. Cancels the other job first, so that its runner is fenced before any node moves."""
+        upgrade, job_row = await self._store.require_newest(), await self._context.live_job(job.id)
+        if upgrade.job == job.id:
             return
-        await self._require_no_finalizing(seen)
-        if details.lowers:  # finalising may have gone on since the plan, and no verb leads forward from a rollback
-            await self._lowering(seen)
-        if seen.number == details.number and await self._context.live_job(seen.job):
-            await _cancel(job, JobId(seen.job))
+        await self._require_no_finalizing(upgrade)
+        if details.lowers:  # finalization may have advanced since the plan, and a rollback cannot be undone
+            await self._plan_lowering(upgrade)
+        if upgrade.number == details.number and await self._context.live_job(upgrade.job):
+            await _cancel(job, JobId(upgrade.job))
 
         def change(old: Upgrade) -> Upgrade:
-            _require_not_back(old)
-            if old.job != seen.job or is_raised(old) != details.lowers:
+            _require_not_rolled_back(old)
+            if old.job != upgrade.job or is_raised(old) != details.lowers:
                 raise Conflict(
                     "job.plan_changed",
                     "the state of the upgrade has changed since the plan was created",
                     hint="run the command again to review the new plan",
                 )
-            reason = f"requested by {own.asked_by if own else 'an operator'}"
+            reason = f"requested by {job_row.asked_by if job_row else 'an operator'}"
             return replace(
                 old, phase=Phase.ROLLING_BACK, job=job.id, going_back=True, lowering=details.lowers, reason=reason
             )
 
         await self._store.change(details.number, change, fence=job.fence)
 
-    async def _lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
+    async def _plan_lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
         """Returns what lowering the version does. Raises SafetyRefused where it cannot be done.
 
         A node on a third release is not taken back, and one of a later series could not even start afterwards.
         """
         nodes, known = (await self._context.cluster.snapshot()).nodes, {"", upgrade.source, upgrade.order.target}
-        if others := sorted(name for name, one in nodes.items() if one.release not in known):
+        if others := sorted(name for name, node in nodes.items() if node.release not in known):
             message = (
                 f"the upgrade was to {upgrade.order.target}, but {first_few(others)} switched to another release "
                 "since then"
             )
             hint = f"switch every node to {upgrade.order.target} first with `dwd slot activate`"
             raise SafetyRefused("upgrade.overtaken", message, hint=hint)
-        return await self._way_back.way_back(_version(upgrade.source))
+        return await self._way_back.way_back(_get_version(upgrade.source))
 
     async def _require_no_finalizing(self, upgrade: Upgrade) -> None:
         row = await self._context.live_job(upgrade.job)
@@ -162,37 +162,43 @@ class RollbackKind:
             raise Conflict("upgrade.finalizing", "the upgrade is being finalized", hint=hint)
 
     async def _require_installed(self, upgrade: Upgrade) -> None:
-        """Nobody should learn after half the nodes that a slot was pruned, or after lowering that there are none."""
+        """Raises SafetyRefused if a node lacks the earlier release's slot, or if no supervisor responds.
+
+        This must be known before the version is lowered or any node is switched.
+        """
         if upgrade.order.method is not Method.SLOTS:
             return
         switcher, source = self._context.switcher(Method.SLOTS), Release.parse(upgrade.source)
-        has_it: dict[str, bool] = {}
+        has_source: dict[str, bool] = {}
 
         async def ask(row: NodeRow) -> None:
             with suppress(DwError):  # a rollback is often wanted because a node is silent
-                if (found := await switcher.look(row)) is not None:
-                    has_it[row.name] = source in found.installed
+                if (installation := await switcher.look(row)) is not None:
+                    has_source[row.name] = source in installation.installed
 
         await for_each_concurrent(self._context.meta.view.topology().nodes, ask, at_once=ASKED_AT_ONCE)
-        if not has_it:
+        if not has_source:
             hint = "start the nodes with `dwd slot run` (see `dwctl help install-a-release-in-a-slot`)"
             raise SafetyRefused(
                 "upgrade.no_supervisor", "no supervisor is responding, so no node can be rolled back", hint=hint
             )
-        if lacking := [name for name, has in has_it.items() if not has]:
+        if lacking := [name for name, has in has_source.items() if not has]:
             hint = "run `dwd slot install` there"
             raise SafetyRefused(
                 "upgrade.not_installed", f"{upgrade.source} is not installed on {first_few(sorted(lacking))}", hint=hint
             )
 
     async def _require_known_settings(self, upgrade: Upgrade) -> None:
-        """`dwd migrate` may have renamed some. The last node would find that out when no job is left to resume."""
+        """Raises SafetyRefused if the earlier release rejects a node's settings.
+
+        `dwd migrate` may have renamed some. The last node would otherwise fail when no job is left to resume.
+        """
         if upgrade.order.method is not Method.SLOTS:
             return
         rows, source = self._context.meta.view.topology().nodes, Release.parse(upgrade.source)
         for site in await inspect_nodes(rows, source, self._context.switcher(Method.SLOTS), fetches=False):
-            found = site.fitness.faults if site.fitness else ()
-            if faults := [one for one in found if FINALIZED not in one]:
+            reported = site.fitness.faults if site.fitness else ()
+            if faults := [fault for fault in reported if FINALIZED not in fault]:
                 hint = "fix dwd.toml on that node; `dwctl help versions.md` lists the keys that `dwd migrate` renames"
                 raise SafetyRefused("upgrade.settings", f"{source} cannot run on {site.node}: {faults[0]}", hint=hint)
 
@@ -217,7 +223,7 @@ async def _cancel(job: RunningJob, other: JobId) -> None:
             raise
 
 
-def _require_not_back(upgrade: Upgrade) -> None:
+def _require_not_rolled_back(upgrade: Upgrade) -> None:
     if upgrade.phase is Phase.ROLLED_BACK:
         message = f"the upgrade to {upgrade.order.target} was already rolled back"
         hint = (
@@ -226,8 +232,8 @@ def _require_not_back(upgrade: Upgrade) -> None:
         raise Conflict("upgrade.back_already", message, hint=hint)
 
 
-def _require_neighbours(upgrade: Upgrade) -> None:
-    """Nodes go back one by one, so both releases would run side by side."""
+def _require_adjacent_series(upgrade: Upgrade) -> None:
+    """Raises SafetyRefused if a series was skipped, because both releases run together during a rollback."""
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
         message = f"the upgrade skipped a series, and {upgrade.source} cannot run alongside {upgrade.order.target}"
         hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
@@ -239,5 +245,5 @@ def is_raised(upgrade: Upgrade) -> bool:
     return upgrade.lowering or upgrade.phase in {Phase.FINALIZING, Phase.FINALIZED}
 
 
-def _version(release: str) -> int:
+def _get_version(release: str) -> int:
     return next(one.version for one in SERIES if one.name == Release.parse(release).series)

@@ -50,34 +50,36 @@ class Rollout:
         self._context, self._cluster, self._job, self._upgrade = context, context.cluster, job, upgrade
         self._back, self._forced = back, forced
         self._redundant = not forced and Check.SURVIVAL not in upgrade.order.waived
-        self._upgrader = NodeUpgrader(context, job, upgrade, back=back, heals=not forced, holdup=self._holdup)
+        self._upgrader = NodeUpgrader(context, job, upgrade, back=back, heals=not forced, holdup=self._find_blocker)
         self.straggler: Straggler | None = None
-        """This node, where the way back has ended with it still on the target."""
+        """This node, if the rollback ended while it still runs the target release."""
 
     async def run(self, only: str = "") -> RolloutFailure | None:
         """Switches every node, or `only` the named one. Returns None on success, or why it cannot continue."""
         if self._back:
-            await self._outwait_requests()
+            await self._wait_for_switch_requests()
         free_at = self._context.clock.monotonic()
         while True:
             passages, snapshot = await self._upgrader.passages(), await self._cluster.snapshot()
-            passages = {name: one for name, one in passages.items() if name in snapshot.nodes}
-            if under_way := [one for one in passages.values() if one.under_way]:
+            passages = {name: passage for name, passage in passages.items() if name in snapshot.nodes}
+            if under_way := [passage for passage in passages.values() if passage.under_way]:
                 await self._upgrader.finish(under_way)
                 free_at = self._context.clock.monotonic()
                 continue
-            lost = self._lost(passages, snapshot)
-            if trouble := await self._trouble({n: one for n, one in passages.items() if n not in lost}, snapshot):
-                return trouble
-            forth = await self._forth() if self._back else passages
-            pending = self._pending(snapshot, passages, forth)
+            lost = self._find_lost_nodes(passages, snapshot)
+            if failure := await self._detect_failure(
+                {n: passage for n, passage in passages.items() if n not in lost}, snapshot
+            ):
+                return failure
+            forward = await self._read_forward_upgrades() if self._back else passages
+            pending = self._list_pending(snapshot, passages, forward)
             await self._job.report(done=len(snapshot.nodes) - len(pending), total=len(snapshot.nodes))
             if not (pending := (pending & {only} if only else pending) - lost.keys()):
-                return self._failure(lost)
-            wave, blocker = await self._wave(snapshot, pending, forth)
-            if self._stays(wave[0]) and (trouble := self._failure(lost)):
-                return trouble  # one node must remain that can roll the lost nodes back
-            if not blocker and self._stays(wave[0]):
+                return self._find_recorded_failure(lost)
+            wave, blocker = await self._choose_wave(snapshot, pending, forward)
+            if self._must_stay(wave[0]) and (failure := self._find_recorded_failure(lost)):
+                return failure  # one node must remain that can roll the lost nodes back
+            if not blocker and self._must_stay(wave[0]):
                 self.straggler = await self._as_straggler(wave[0])
                 return None
             if not blocker:
@@ -92,83 +94,95 @@ class Rollout:
 
     async def failure(self) -> RolloutFailure | None:
         """Returns the failure of a node that this job has recorded, if there is one."""
-        return self._failure(await self._upgrader.passages())
+        return self._find_recorded_failure(await self._upgrader.passages())
 
     async def fail(self, name: str, reason: str) -> RolloutFailure:
         """Records that a node failed after it had completed its switch."""
         if (passage := (await self._upgrader.passages()).get(name)) is None:  # it was removed before its turn
             return RolloutFailure(reason=f"{name} failed: {reason}")
-        return _trouble_of(await self._upgrader.fail(passage, reason))
+        return _make_failure(await self._upgrader.fail(passage, reason))
 
-    async def _outwait_requests(self) -> None:
+    async def _wait_for_switch_requests(self) -> None:
         """Delays the start of a rollback until the last switch request of the upgrade has arrived or expired."""
-        switching = [name for name, one in (await self._forth()).items() if one.stage is Stage.SWITCHING]
+        switching = [
+            name for name, passage in (await self._read_forward_upgrades()).items() if passage.stage is Stage.SWITCHING
+        ]
         if switching and not await self._upgrader.passages():
             await self._job.report(blocker=f"the request to switch {first_few(switching)} to arrive or expire")
             await self._job.wait(SWITCH_VALID_SECONDS)
 
-    def _failure(self, passages: Mapping[str, NodeUpgrade]) -> RolloutFailure | None:
-        failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
-        return next(map(_trouble_of, failed), None)
+    def _find_recorded_failure(self, passages: Mapping[str, NodeUpgrade]) -> RolloutFailure | None:
+        failed = (
+            passage for passage in passages.values() if passage.stage is Stage.FAILED and passage.job == self._job.id
+        )
+        return next(map(_make_failure, failed), None)
 
-    def _lost(self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot) -> dict[str, NodeUpgrade]:
+    def _find_lost_nodes(
+        self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot
+    ) -> dict[str, NodeUpgrade]:
         """Returns the failures of nodes that stay down. With force, they do not block the rollback of the others."""
-        failed = (one for one in passages.values() if one.stage is Stage.FAILED and one.job == self._job.id)
-        return {one.node: one for one in failed if self._forced and snapshot.nodes[one.node].is_down}
+        failed = (
+            passage for passage in passages.values() if passage.stage is Stage.FAILED and passage.job == self._job.id
+        )
+        return {passage.node: passage for passage in failed if self._forced and snapshot.nodes[passage.node].is_down}
 
-    async def _trouble(self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot) -> RolloutFailure | None:
-        if (trouble := self._failure(passages)) or self._back or not passages:
+    async def _detect_failure(
+        self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot
+    ) -> RolloutFailure | None:
+        if (trouble := self._find_recorded_failure(passages)) or self._back or not passages:
             return trouble
-        for name, one in passages.items():
+        for name, passage in passages.items():
             runs = snapshot.nodes[name].release
-            is_again = runs == self._upgrade.source and one.job != self._job.id  # resuming asks for another try
-            if one.stage is Stage.DONE and runs not in {"", one.release} and not is_again:
+            is_again = runs == self._upgrade.source and passage.job != self._job.id  # resuming asks for another try
+            if passage.stage is Stage.DONE and runs not in {"", passage.release} and not is_again:
                 return await self.fail(name, f"it is running {runs} again")
-            is_done = one.stage is Stage.DONE and not is_again
-            if is_done and (fault := await self._upgrader.later_fault(one, snapshot.nodes[name])):
+            is_done = passage.stage is Stage.DONE and not is_again
+            if is_done and (fault := await self._upgrader.later_fault(passage, snapshot.nodes[name])):
                 return await self.fail(name, fault)
         burning = breach(await self._cluster.burns(self._upgrade.judged_since))
         return RolloutFailure(reason=burning) if burning else None
 
-    def _pending(
-        self, snapshot: ClusterSnapshot, passages: Mapping[str, NodeUpgrade], forth: Mapping[str, NodeUpgrade]
+    def _list_pending(
+        self, snapshot: ClusterSnapshot, passages: Mapping[str, NodeUpgrade], forward: Mapping[str, NodeUpgrade]
     ) -> set[str]:
         """Returns the nodes still to switch. A node that an operator put on a third release is not rolled back."""
         left = {name for name in snapshot.nodes if name not in passages or passages[name].stage is not Stage.DONE}
         if not self._back:
-            return left | {name for name, one in snapshot.nodes.items() if one.release == self._upgrade.source}
-        running = {name for name, one in snapshot.nodes.items() if one.release == self._upgrade.order.target}
-        touched = {name for name in left & forth.keys() if snapshot.nodes[name].release in {"", self._upgrade.source}}
+            return left | {name for name, node in snapshot.nodes.items() if node.release == self._upgrade.source}
+        running = {name for name, node in snapshot.nodes.items() if node.release == self._upgrade.order.target}
+        touched = {name for name in left & forward.keys() if snapshot.nodes[name].release in {"", self._upgrade.source}}
         return running | touched
 
-    async def _wave(
-        self, snapshot: ClusterSnapshot, pending: Collection[str], forth: Mapping[str, NodeUpgrade]
+    async def _choose_wave(
+        self, snapshot: ClusterSnapshot, pending: Collection[str], forward: Mapping[str, NodeUpgrade]
     ) -> tuple[list[NodeSnapshot], str]:
         """Returns the next wave, and why it has to wait."""
         nodes, order = [snapshot.nodes[name] for name in sorted(pending)], self._upgrade.order
         # These cost the cluster nothing more: they need no restart, or the upgrade has left them down.
         if free := [
-            one for one in nodes if one.release == self._upgrader.release or (one.is_down and one.name in forth)
+            node for node in nodes if node.release == self._upgrader.release or (node.is_down and node.name in forward)
         ]:
             return free, ""
-        others = [one.name for one in nodes if not self._stays(one)] or list(pending)
-        failed = [name for name in others if name in forth and forth[name].stage is not Stage.DONE]
+        others = [node.name for node in nodes if not self._must_stay(node)] or list(pending)
+        failed = [name for name in others if name in forward and forward[name].stage is not Stage.DONE]
         sequence, goal = self._context.sequence(order.method, back=self._back), self._cluster.weakest_goal()
         if self._back and not failed and sequence is None:  # beside a broken node, no other may be spared
-            failed = [one.name for one in nodes if one.name in others and _is_broken(snapshot, one)]
+            failed = [node.name for node in nodes if node.name in others and _is_broken(snapshot, node)]
         wave = next_wave(snapshot, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
-        while len(wave) > 1 and (not_healthy(snapshot) or await self._objection(wave, forced=False)):
+        while len(wave) > 1 and (not_healthy(snapshot) or await self._find_objection(wave, forced=False)):
             wave = wave[: len(wave) // 2]
-        return wave, await self._holdup(snapshot, wave, ())
+        return wave, await self._find_blocker(snapshot, wave, ())
 
-    async def _holdup(self, snapshot: ClusterSnapshot, wave: Sequence[NodeSnapshot], gone: Collection[str]) -> str:
+    async def _find_blocker(
+        self, snapshot: ClusterSnapshot, wave: Sequence[NodeSnapshot], gone: Collection[str]
+    ) -> str:
         """Returns why the wave may not stop now. The nodes in `gone` have already been switched."""
-        names = {one.name for one in wave}
+        names = {node.name for node in wave}
         why = not_healthy(snapshot, apart=gone) or (not_redundant(snapshot) if self._redundant and not gone else "")
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
         if self._back or not why:
             if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
-                why = await self._objection(wave, forced=self._forced or not why or await self._has_failed(names))
+                why = await self._find_objection(wave, forced=self._forced or not why or await self._has_failed(names))
             else:  # the operator has accepted what one restart costs, but not what two at once do
                 silent = [name for name in snapshot.silent() if name not in names]
                 why = f"no response from {first_few(silent)}" if silent and not self._forced else ""
@@ -178,12 +192,16 @@ class Rollout:
 
     async def _has_failed(self, names: Collection[str]) -> bool:
         """Detects a failed node, so that the rollout does not wait for a repair which that node blocks."""
-        return any(one.stage is not Stage.DONE for name, one in (await self._forth()).items() if name in names)
+        return any(
+            passage.stage is not Stage.DONE
+            for name, passage in (await self._read_forward_upgrades()).items()
+            if name in names
+        )
 
-    async def _objection(self, wave: Sequence[NodeSnapshot], *, forced: bool) -> str:
-        return "; ".join(await self._cluster.objections([one.row.node for one in wave], forced=forced))
+    async def _find_objection(self, wave: Sequence[NodeSnapshot], *, forced: bool) -> str:
+        return "; ".join(await self._cluster.objections([node.row.node for node in wave], forced=forced))
 
-    def _stays(self, node: NodeSnapshot) -> bool:
+    def _must_stay(self, node: NodeSnapshot) -> bool:
         """Returns whether the node must keep its release for now, so that one node can still finish the job."""
         return self._back and node.row.node == self._context.node and Release.parse(self._upgrade.source) < FIRST_RUNNER
 
@@ -193,13 +211,17 @@ class Rollout:
             installation = await self._context.switcher(self._upgrade.order.method).look(node.row)
         return Straggler(node=node.name, switched_unix_ms=installation.switched_unix_ms if installation else None)
 
-    async def _forth(self) -> dict[str, NodeUpgrade]:
-        return {one.node: one for one in await self._context.store.passages(self._upgrade.number) if not one.back}
+    async def _read_forward_upgrades(self) -> dict[str, NodeUpgrade]:
+        return {
+            passage.node: passage
+            for passage in await self._context.store.passages(self._upgrade.number)
+            if not passage.back
+        }
 
 
 def _is_broken(snapshot: ClusterSnapshot, node: NodeSnapshot) -> bool:
     return node.answers and bool(not_caught_up(snapshot, node, {}))
 
 
-def _trouble_of(passage: NodeUpgrade) -> RolloutFailure:
+def _make_failure(passage: NodeUpgrade) -> RolloutFailure:
     return RolloutFailure(reason=f"{passage.node} failed: {passage.reason}")

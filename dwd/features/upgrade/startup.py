@@ -1,4 +1,4 @@
-"""Serves what other nodes and regions ask about upgrades, from the start of the node."""
+"""Registers the handlers for upgrade requests from other nodes and regions when the node starts."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from dwd.meta.records import RecordBackend, RecordCopy, Records, numbered, until
 
 PASSAGES = "upgrade.node"
 KEPT_MAX = 20
-_TOLD = {
+_PHASE_TEXTS = {
     Phase.CANARY: "is testing the canary {canary}",
     Phase.ROLLING: "is rolling out",
     Phase.STOPPED: "has stopped: {reason}",
@@ -47,7 +47,7 @@ class UpgradeStore:
 
     async def history(self) -> list[Upgrade]:
         """Returns the upgrades that are kept, the oldest first."""
-        return [kept.value async for kept in self._upgrades.each()]
+        return [record.value async for record in self._upgrades.each()]
 
     async def newest(self) -> Upgrade | None:
         return next(reversed(await self.history()), None)
@@ -64,15 +64,15 @@ class UpgradeStore:
 
     async def passages(self, number: int) -> list[NodeUpgrade]:
         """Returns the node upgrades of an upgrade, in the order in which they began."""
-        return _in_order([kept.value async for kept in self._passages.each(f"{numbered(number)}/")])
+        return _sort_by_start([record.value async for record in self._passages.each(f"{numbered(number)}/")])
 
     def known(self, copy: RecordCopy) -> list[Upgrade]:
         """Reads `history` from the local replica of the control group. It needs no quorum, and may be stale."""
-        return [kept.value for kept in self._upgrades.known(copy)]
+        return [record.value for record in self._upgrades.known(copy)]
 
     def known_passages(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
         """Reads `passages` from the local replica of the control group."""
-        return _in_order([kept.value for kept in self._passages.known(copy, f"{numbered(number)}/")])
+        return _sort_by_start([record.value for record in self._passages.known(copy, f"{numbered(number)}/")])
 
     async def open(self, job: RunningJob, upgrade: Upgrade) -> None:
         """Adds the upgrade under the next number, unless the job has done so. Raises Conflict while another is open."""
@@ -84,7 +84,9 @@ class UpgradeStore:
             require_closed(newest)
             now_ms, number = self._clock.unix_ms(), newest.number + 1 if newest else 1
             new = replace(upgrade, number=number, job=job.id, started_unix_ms=now_ms, phase_unix_ms=now_ms)
-            await self._upgrades.put(numbered(number), new, expected=ABSENT, event=_event(new), fence=job.fence)
+            await self._upgrades.put(
+                numbered(number), new, expected=ABSENT, event=_build_phase_event(new), fence=job.fence
+            )
 
         await until_uncontended(UPGRADES, attempt)
         await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
@@ -96,18 +98,18 @@ class UpgradeStore:
         """
 
         async def attempt() -> Upgrade:
-            every = [kept async for kept in self._upgrades.each()]
-            if not every or every[-1].value.number != number:
+            records = [record async for record in self._upgrades.each()]
+            if not records or records[-1].value.number != number:
                 raise Conflict(
                     "upgrade.superseded", f"upgrade {number} has already ended", hint="see `dwctl upgrade history`"
                 )
-            old, event = every[-1], None
+            old, event = records[-1], None
             new = change(old.value)
             if new.phase is not old.value.phase:
                 new = replace(new, phase_unix_ms=self._clock.unix_ms())
-                event = _event(new)
+                event = _build_phase_event(new)
             elif new.auto_finalize_refusal and not old.value.auto_finalize_refusal:
-                event = _refusal_event(new)
+                event = _build_refusal_event(new)
             if new != old.value:
                 await self._upgrades.put(old.name, new, expected=old.revision, event=event, fence=fence)
             return new
@@ -117,7 +119,7 @@ class UpgradeStore:
     async def note(self, job: RunningJob, number: int, passage: NodeUpgrade) -> None:
         """Stores a node upgrade, replacing the node's previous one in that direction."""
         name = f"{numbered(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
-        await self._passages.put(name, passage, event=_node_event(number, passage), fence=job.fence)
+        await self._passages.put(name, passage, event=_build_node_event(number, passage), fence=job.fence)
 
 
 def require_closed(upgrade: Upgrade | None) -> None:
@@ -132,13 +134,13 @@ def require_closed(upgrade: Upgrade | None) -> None:
     raise Conflict("upgrade.under_way", f"{began}, which is in phase {upgrade.phase.value!r}", hint=hint)
 
 
-def _in_order(passages: list[NodeUpgrade]) -> list[NodeUpgrade]:
-    return sorted(passages, key=lambda one: (one.back, one.began_unix_ms, one.node))
+def _sort_by_start(passages: list[NodeUpgrade]) -> list[NodeUpgrade]:
+    return sorted(passages, key=lambda passage: (passage.back, passage.began_unix_ms, passage.node))
 
 
-def _event(upgrade: Upgrade) -> RecordEvent:
+def _build_phase_event(upgrade: Upgrade) -> RecordEvent:
     about, kind = subjects.upgrade(upgrade.number), upgrade.phase.name.lower()
-    text = _TOLD[upgrade.phase].format(canary=upgrade.canary, reason=upgrade.reason)
+    text = _PHASE_TEXTS[upgrade.phase].format(canary=upgrade.canary, reason=upgrade.reason)
     troubled = upgrade.phase in {Phase.STOPPED, Phase.ROLLING_BACK}
     return RecordEvent(
         kind=f"upgrade.{kind}",
@@ -150,7 +152,7 @@ def _event(upgrade: Upgrade) -> RecordEvent:
     )
 
 
-def _refusal_event(upgrade: Upgrade) -> RecordEvent:
+def _build_refusal_event(upgrade: Upgrade) -> RecordEvent:
     about = subjects.upgrade(upgrade.number)
     return RecordEvent(
         kind="upgrade.finalize_refused",
@@ -163,7 +165,7 @@ def _refusal_event(upgrade: Upgrade) -> RecordEvent:
     )
 
 
-def _node_event(number: int, passage: NodeUpgrade) -> RecordEvent | None:
+def _build_node_event(number: int, passage: NodeUpgrade) -> RecordEvent | None:
     if passage.under_way:
         return None
     failed, about = passage.stage is Stage.FAILED, subjects.upgrade(number)

@@ -1,4 +1,4 @@
-"""The newest upgrade: what it waits for, and who has to act."""
+"""Explains what the newest upgrade is waiting for, and who has to act."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) ->
         what="upgrade",
         standing=upgrade_progress(context.meta, context.clock).summary,
         reasons=reasons(context),
-        subjects=tuple(subjects.upgrade(one.number) for one in newest),
+        subjects=tuple(subjects.upgrade(upgrade.number) for upgrade in newest),
     )
 
 
 def reasons(context: FeatureContext) -> tuple[Reason, ...]:
-    found, job = upgrade_progress(context.meta, context.clock), job_of(context.jobs.live())
-    if found.waits in {Waits.OPERATOR, Waits.FINALIZING}:
-        return (Reason(about="the upgrade", waits_for=f"an operator: {found.summary}", next=found.next),)
+    status, job = upgrade_progress(context.meta, context.clock), job_of(context.jobs.live())
+    if status.waits in {Waits.OPERATOR, Waits.FINALIZING}:
+        return (Reason(about="the upgrade", waits_for=f"an operator: {status.summary}", next=status.next),)
     if job is not None:
         return (Reason(about="the upgrade", waits_for=job.blocker or "its job", next="dwctl upgrade status"),)
     return ()

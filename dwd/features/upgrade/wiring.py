@@ -44,9 +44,9 @@ from dwd.runtime.worker import Worker
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
-    upgrades, service = _upgrade_context(context), upgrade_service(context)
+    upgrades, service = _get_upgrade_context(context), upgrade_service(context)
     return (
-        RollKind(upgrades, findings=service.findings, series=partial(_series, context)),
+        RollKind(upgrades, findings=service.findings, series=partial(_get_active_series, context)),
         RegionsKind(region_agent(context), RolloutStore(context.meta, context.clock), context.regions.failover),
         RollbackKind(upgrades, RollbackGuard(service.migrations, dr_context(context))),
         FinalizeKind(upgrades, service.migrations),
@@ -54,11 +54,11 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
 
 
 def workers(context: FeatureContext) -> tuple[Worker, ...]:
-    return (PostUpgradeWorker(_upgrade_context(context), copy=context.meta.view, jobs=context.jobs),)
+    return (PostUpgradeWorker(_get_upgrade_context(context), copy=context.meta.view, jobs=context.jobs),)
 
 
 async def check_rollback(context: FeatureContext, role: Role) -> None:
-    """Undoing a finalised upgrade loses data, so it needs the right to finalise."""
+    """Requires the right to finalize before rolling back a finalized upgrade, because that loses data."""
     if role not in job_roles(FINALIZE):
         upgrade = await UpgradeStore(context.meta, context.clock).newest()
         if upgrade is not None and is_raised(upgrade):
@@ -67,7 +67,7 @@ async def check_rollback(context: FeatureContext, role: Role) -> None:
 
 @per_node
 def upgrade_service(context: FeatureContext) -> UpgradeService:
-    upgrades, vitals = _upgrade_context(context), GrpcVitals(context.node, context.channels)
+    upgrades, vitals = _get_upgrade_context(context), GrpcVitals(context.node, context.channels)
     preflight = Preflight(survey=context.get(LocalContext).assessor.survey, dr=dr_context(context), vitals=vitals)
 
     async def findings(spec: UpgradeSpec) -> tuple[PreflightResult, ...]:
@@ -82,7 +82,7 @@ def upgrade_service(context: FeatureContext) -> UpgradeService:
 @per_node
 def region_agent(context: FeatureContext) -> RegionAgent:
     async def misses(since: int) -> str:
-        return breach(await _upgrade_context(context).cluster.burns(since))
+        return breach(await _get_upgrade_context(context).cluster.burns(since))
 
     return RegionAgent(
         meta=context.meta,
@@ -90,14 +90,14 @@ def region_agent(context: FeatureContext) -> RegionAgent:
         federation=context.meta.view.federation,
         jobs=context.jobs,
         misses=misses,
-        series=partial(_series, context),
+        series=partial(_get_active_series, context),
         clock=context.clock,
     )
 
 
 @per_node
-def _upgrade_context(context: FeatureContext) -> UpgradeContext:
-    """The default method is the last one that this node is set up for."""
+def _get_upgrade_context(context: FeatureContext) -> UpgradeContext:
+    """Builds the upgrade context. The default method is Kubernetes if configured, then a hook, then slots."""
     failover, channels, history = context.get(LocalContext), context.channels, cluster_history(context)
     switchers: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(channels)}
     if (hook := context.get(Upgrade).hook) is not None:
@@ -124,5 +124,5 @@ def _upgrade_context(context: FeatureContext) -> UpgradeContext:
     )
 
 
-def _series(context: FeatureContext) -> Series:
+def _get_active_series(context: FeatureContext) -> Series:
     return series_at(context.meta.version(CONTROL_GROUP))

@@ -1,4 +1,4 @@
-"""The section `[advisories]` of dwd.toml. It names a program and a key to trust, so no call may set it."""
+"""Defines the `[advisories]` section of dwd.toml. It names a program and a trusted key, so no API may set it."""
 
 from __future__ import annotations
 

@@ -61,24 +61,24 @@ async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_u
 
 def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     """Returns the advisories and the time of the last change. Any unreadable record is fatal: it may affect dwd."""
-    found: list[Advisory] = []
+    advisories: list[Advisory] = []
     newest = 0
     try:
         for number, (name, content) in enumerate(_files(dump)):
             if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
-                raise _refused(dump, f"the size limit was exceeded at {sanitized(name)}")
+                raise _make_dump_error(dump, f"the size limit was exceeded at {sanitized(name)}")
             text = decode(content)
-            record = read(OsvRecord, text.encode() if name.endswith(".json") else _yaml(text), sanitized(name))
-            found += record.advisories()
+            record = read(OsvRecord, text.encode() if name.endswith(".json") else _parse_yaml(text), sanitized(name))
+            advisories += record.advisories()
             if (modified := int(record.modified.timestamp() * 1000)) <= now_unix_ms:
                 newest = max(newest, modified)
     except Corrupt as error:
-        raise _refused(dump, error.message) from None
+        raise _make_dump_error(dump, error.message) from None
     except (OSError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error, yaml.YAMLError) as error:
-        raise _refused(dump, sanitized(str(error))) from None
-    if not found:
-        raise _refused(dump, "it contains no advisories for Python packages")
-    return found, newest
+        raise _make_dump_error(dump, sanitized(str(error))) from None
+    if not advisories:
+        raise _make_dump_error(dump, "it contains no advisories for Python packages")
+    return advisories, newest
 
 
 def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
@@ -95,8 +95,8 @@ def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
                     yield name, member.read(RECORD_BYTES_MAX + 1)
 
 
-def _yaml(content: str) -> object:
-    """Leaves every value a string: as a number, the version 1.10 would become 1.1."""
+def _parse_yaml(content: str) -> object:
+    """Parses YAML with all values as strings, because as a number the version 1.10 would become 1.1."""
     depth = 0
     for event in yaml.parse(content, yaml.CBaseLoader):  # the loader recurses in C, where nothing checks the stack
         depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
@@ -105,7 +105,7 @@ def _yaml(content: str) -> object:
     return yaml.load(content, Loader=yaml.CBaseLoader)  # noqa: S506 - this loader makes only strings, lists and maps
 
 
-def _refused(dump: Path, why: str) -> InvalidArgument:
+def _make_dump_error(dump: Path, why: str) -> InvalidArgument:
     return InvalidArgument(
         "advisories.bad_dump", f"{dump} is not a valid OSV dump: {why}", hint=f"download {OSV_DUMP_URL}"
     )

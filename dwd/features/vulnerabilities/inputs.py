@@ -37,7 +37,7 @@ async def load_advisories(source: Offline | Online, components: Sequence[Compone
 
 
 def text_of(path: Path) -> str:
-    """Raises InvalidArgument advisories.file."""
+    """Reads a text file. Raises InvalidArgument advisories.file."""
     try:
         return read_text(path, bytes_max=TEXT_BYTES_MAX)
     except OSError as error:
@@ -46,7 +46,7 @@ def text_of(path: Path) -> str:
 
 
 def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
-    """Raises InvalidArgument."""
+    """Reads the ignore file, if there is one. Raises InvalidArgument."""
     return read_ignores(text_of(path), str(path), day_of(now_unix_ms)) if path else ()
 
 

@@ -24,27 +24,33 @@ from dwd.features.vulnerabilities.core.versions import normal
 INSTALLED = "installed"
 SYSTEM = "system"
 OWN_NAME = "dwd"
-"""It is not on the package index, so an advisory under this name would be about a stranger's package."""
-PRODUCTS = {one.name: one.cpe for one in KNOWN}
+"""dwd is not on the package index, so an advisory under this name would concern an unrelated package."""
+PRODUCTS = {product.name: product.cpe for product in KNOWN}
 """The native libraries, and what NVD calls them."""
 
 
 def installed(*, system: bool = True) -> tuple[Component, ...]:
-    """Reads files for a moment. With `system`, the interpreter and the libraries that it is linked to are listed."""
-    found = [package for one in metadata.distributions() if (package := _package(one)) and package.name != OWN_NAME]
-    carriers = {one.name: one for one in found}
-    for carrier, name, version in _carried():
+    """Lists the installed components, with blocking reads. `system` adds the interpreter and its libraries."""
+    components = [
+        package for dist in metadata.distributions() if (package := _read_package(dist)) and package.name != OWN_NAME
+    ]
+    carriers = {component.name: component for component in components}
+    for carrier, name, version in _list_bundled_libraries():
         library = Component(name=name, version=version, cpe=PRODUCTS[name], places=(INSTALLED,))
-        found += [library, *([replace(carriers[carrier], needs=(library.subject,))] if carrier in carriers else ())]
-    if system:
-        found += [
-            Component(name=name, version=reported, cpe=PRODUCTS[name], places=(SYSTEM,)) for name, reported in _system()
+        components += [
+            library,
+            *([replace(carriers[carrier], needs=(library.subject,))] if carrier in carriers else ()),
         ]
-    return merged(found)
+    if system:
+        components += [
+            Component(name=name, version=reported, cpe=PRODUCTS[name], places=(SYSTEM,))
+            for name, reported in _list_system_libraries()
+        ]
+    return merged(components)
 
 
-def _package(distribution: metadata.Distribution) -> Component | None:
-    """Returns None for the empty folder that an interrupted pip leaves."""
+def _read_package(distribution: metadata.Distribution) -> Component | None:
+    """Converts a distribution to a component. Returns None for an empty folder left by an interrupted pip."""
     reported = distribution.metadata
     name, version, licence = (
         sanitized((reported.get_all(key) or [""])[0]) for key in ("Name", "Version", "License-Expression")
@@ -61,7 +67,7 @@ def _package(distribution: metadata.Distribution) -> Component | None:
     )
 
 
-def _carried() -> Iterator[tuple[str, str, str]]:
+def _list_bundled_libraries() -> Iterator[tuple[str, str, str]]:
     """Yields the package that carries each library, the library's name, and its version."""
     import apsw
     import zstandard
@@ -69,24 +75,26 @@ def _carried() -> Iterator[tuple[str, str, str]]:
     from lxml import etree
 
     yield "apsw", "sqlite", apsw.sqlite_lib_version()
-    yield "lxml", "libxml2", _dotted(etree.LIBXML_VERSION)
-    yield "lxml", "libxslt", _dotted(etree.LIBXSLT_VERSION)
-    yield "zstandard", "zstd", _dotted(zstandard.ZSTD_VERSION)
-    yield from (("cryptography", "openssl", version) for version in _openssl(backend.openssl_version_text()))
+    yield "lxml", "libxml2", _format_version(etree.LIBXML_VERSION)
+    yield "lxml", "libxslt", _format_version(etree.LIBXSLT_VERSION)
+    yield "zstandard", "zstd", _format_version(zstandard.ZSTD_VERSION)
+    yield from (
+        ("cryptography", "openssl", version) for version in _parse_openssl_version(backend.openssl_version_text())
+    )
 
 
-def _system() -> Iterator[tuple[str, str]]:
+def _list_system_libraries() -> Iterator[tuple[str, str]]:
     yield "python", platform.python_version().rstrip("+")
-    yield "expat", _dotted(pyexpat.version_info)
+    yield "expat", _format_version(pyexpat.version_info)
     if "zlib-ng" not in zlib.ZLIB_RUNTIME_VERSION:
         yield "zlib", zlib.ZLIB_RUNTIME_VERSION
-    yield from (("openssl", version) for version in _openssl(ssl.OPENSSL_VERSION))
+    yield from (("openssl", version) for version in _parse_openssl_version(ssl.OPENSSL_VERSION))
 
 
-def _openssl(text: str) -> list[str]:
-    """Takes "OpenSSL 3.0.19 27 Jan 2026". A fork such as LibreSSL has other advisories, and is left out."""
+def _parse_openssl_version(text: str) -> list[str]:
+    """Extracts the version from "OpenSSL 3.0.19 27 Jan 2026". Ignores forks, which have their own advisories."""
     return text.split()[1:2] if text.startswith("OpenSSL ") else []
 
 
-def _dotted(numbers: tuple[int, ...]) -> str:
+def _format_version(numbers: tuple[int, ...]) -> str:
     return ".".join(map(str, numbers))

@@ -36,9 +36,9 @@ class LocalScan:
     def follow(self, latest: Callable[[], NodeScan | None]) -> None:
         """Publishes a worker's scans, also as gauges. A node without a source has none, and so raises no alert."""
         self._latest = latest
-        FAILING.watch(self._failing)
+        FAILING.watch(self._count_failing)
         UNKNOWN.watch(lambda: float(bool(self.last_scan().doubts)))
 
-    def _failing(self) -> metrics.Reading:
+    def _count_failing(self) -> metrics.Reading:
         last = self.last_scan()
-        return sum(one.fails for one in last.findings) if last.scanned_unix_ms else ()
+        return sum(finding.fails for finding in last.findings) if last.scanned_unix_ms else ()

@@ -187,14 +187,14 @@ def disk(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
 
 def certificates(credentials: Sequence[Credential]) -> PreflightResult:
     """Checks that no renewal is overdue, because a node with an expired certificate cannot rejoin after its restart."""
-    if overdue := [credential for credential in credentials if credential.alarmed]:
+    if overdue := [cert for cert in credentials if cert.alarmed]:
         faults = [
-            f"the certificate of {credential.holder} has not been renewed (time left: {time_left(credential.seconds_left)})"
-            for credential in overdue
+            f"the certificate of {cert.holder} has not been renewed (time left: {time_left(cert.seconds_left)})"
+            for cert in overdue
         ]
-        valid = all(credential.seconds_left > 0 for credential in overdue)
+        valid = all(cert.seconds_left > 0 for cert in overdue)
         return failed(Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid)
-    least = min((credential.seconds_left for credential in credentials), default=0)
+    least = min((cert.seconds_left for cert in credentials), default=0)
     return passed(Check.CERTIFICATES, f"the next certificate expires in {time_left(least)}")
 
 

@@ -84,8 +84,10 @@ def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Descri
     source = Release.parse(upgrade.source).series
     earlier = next((series.version for series in SERIES if series.name == source), active)
     applied = [migration for migration in migrations if earlier < migration.version <= active]
-    if irreversible := next((migration for migration in applied if migration.irreversible), None):
-        return f"closed: {irreversible} cannot be undone; to return to {upgrade.source}, restore a backup from before the upgrade"
+    if final := next((migration for migration in applied if migration.irreversible), None):
+        return (
+            f"closed: {final} cannot be undone; to return to {upgrade.source}, restore a backup from before the upgrade"
+        )
     undoing = f"reverts {counted(len(applied), 'migration')} and " if applied else ""
     return f"open: a rollback {undoing}returns to {upgrade.source}, keeping all objects written since the upgrade"
 

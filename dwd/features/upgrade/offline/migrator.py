@@ -118,7 +118,7 @@ class Migrator:
     def rename(self, path: Path, version: int, *, dry_run: bool) -> list[Run]:
         """Gives the settings file the names that `version` has. Pass what it returns to `record`.
 
-        A dry run also tries the renamings that finalization will apply. Raises StorageFailed, InvalidArgument, Conflict.
+        A dry run also tries the renamings due at finalization. Raises StorageFailed, InvalidArgument, Conflict.
         """
         began, renamings = self.clock.monotonic(), self.catalogue.renamings
         try:

@@ -55,7 +55,7 @@ A = TypeVar("A")
 
 LOOK_SECONDS = 2.0
 LEAVE_SECONDS_MAX = 60
-"""Clients get as long to leave as a weight is held, but no longer than this. DNS needs that much."""
+"""Clients get one hold period to leave a region, up to this limit, which is enough for DNS."""
 CLAIM = "claim the regions"
 TOO_OLD = "upgrade.region_too_old"
 
@@ -77,24 +77,24 @@ class RegionsKind:
         return await plan_rollout(spec, self._agent, self._failover, force=force)
 
     async def run(self, job: RunningJob) -> None:
-        trip = self._trip(job)
+        rollout = self._create_run(job)
         try:
-            await (trip.travel(trip.regions[job.step - 1]) if job.step else trip.claim())
+            await (rollout.travel(rollout.regions[job.step - 1]) if job.step else rollout.claim())
         except DwError as error:
             if not error.retryable and error.code != FENCED:
-                await trip.end(error.message)
+                await rollout.end(error.message)
             raise
 
     async def verify(self, job: RunningJob) -> None:
-        trip = self._trip(job)
-        await trip.end("")
-        upgraded = ", ".join(trip.regions)
-        job.conclude(f"upgraded to {trip.target}: {upgraded}; each region is finalized separately")
+        rollout = self._create_run(job)
+        await rollout.end("")
+        upgraded = ", ".join(rollout.regions)
+        job.conclude(f"upgraded to {rollout.target}: {upgraded}; each region is finalized separately")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await self._trip(job).end("the job was cancelled")
+        await self._create_run(job).end("the job was cancelled")
 
-    def _trip(self, job: RunningJob) -> _RolloutRun:
+    def _create_run(self, job: RunningJob) -> _RolloutRun:
         return _RolloutRun(job, self._agent, self._rollouts, self._failover)
 
 
@@ -109,14 +109,14 @@ class _RolloutRun:
         self._warrant = Warrant(target=self.target, job=job.id, epoch=job.fence.epoch)
 
     async def claim(self) -> None:
-        """All are claimed first, so that no job of another region takes the clients from a second one."""
+        """Claims all regions first, so that another region's job cannot drain a second one at the same time."""
         await self._rollouts.open(self._job, self._planned)
         for name in self.regions:
             await self._ask(name, SteerRegion(warrant=self._warrant))
 
     async def travel(self, name: str) -> None:
-        """Returns once the region is done. Raises Conflict if it went back."""
-        leg = await self._leg(name)
+        """Takes the region through every stage of its upgrade. Raises Conflict if it was rolled back."""
+        leg = await self._read_step(name)
         while leg.stage is not RegionStage.DONE:
             progress = await self._ask(name, SteerRegion(warrant=self._warrant, percent=leg.percent))
             if progress.phase == Phase.ROLLED_BACK:
@@ -126,10 +126,10 @@ class _RolloutRun:
             await self._job.report(blocker=blocker)
             if blocker:
                 await self._job.wait(LOOK_SECONDS)
-            leg = await self._leg(name)
+            leg = await self._read_step(name)
 
     async def end(self, reason: str) -> None:
-        """Ends all claims. It insists only with a region that may lack its clients."""
+        """Releases all claims. Raises a retryable error only for a region whose traffic may still be reduced."""
         rollout = await self._rollouts.of(self._job.id)
         for leg in rollout.legs if rollout else ():
             begun = leg.stage not in {RegionStage.WAITING, RegionStage.DONE, RegionStage.FAILED}
@@ -142,7 +142,7 @@ class _RolloutRun:
                 await self._note(leg, stage=RegionStage.FAILED, reason=reason)
 
     async def _look(self, leg: RegionStep, progress: RegionProgress) -> str:
-        """Moves the leg on if it can. Else returns what it waits for."""
+        """Advances the region's step if possible, or else returns what it is waiting for."""
         match leg.stage:
             case RegionStage.WAITING:
                 return await self._begin(leg, progress)
@@ -153,54 +153,54 @@ class _RolloutRun:
             case RegionStage.UPGRADING:
                 return await self._upgrade(leg, progress)
             case RegionStage.RETURNING:
-                return await self._climb(leg, progress)
+                return await self._ramp_up(leg, progress)
             case RegionStage.DONE | RegionStage.FAILED:
                 raise Conflict("upgrade.region_failed", leg.reason, hint="start the multi-region upgrade again")
             case _:
                 assert_never(leg.stage)
 
     async def _begin(self, leg: RegionStep, progress: RegionProgress) -> str:
-        """Days may have passed since the plan, so the pre-flight runs again before any client is moved.
+        """Repeats the pre-flight checks before moving any client, because the plan may be days old.
 
-        It loads every node of the region for minutes. So it is not repeated while the clients cannot leave anyway.
+        The checks load every node for minutes, so they are skipped while the clients cannot leave anyway.
         """
-        if not leg.in_place and progress.phase not in UPGRADED and (why := await self._why_clients_stay(leg.region)):
+        if not leg.in_place and progress.phase not in UPGRADED and (why := await self._find_drain_blocker(leg.region)):
             return why
-        if (await self._insist(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
+        if (await self._ask_retryably(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
             return await self._note(leg, stage=RegionStage.DONE)
         if leg.in_place:
             return await self._note(leg, stage=RegionStage.UPGRADING)
-        return await self._why_clients_stay(leg.region) or await self._note(leg, stage=RegionStage.LEAVING, percent=0)
+        return await self._find_drain_blocker(leg.region) or await self._note(leg, stage=RegionStage.LEAVING, percent=0)
 
-    async def _why_clients_stay(self, name: str) -> str:
-        region, others = await self._with_takers(name)
+    async def _find_drain_blocker(self, name: str) -> str:
+        region, others = await self._find_alternatives(name)
         if not others:
             return f"no other region can serve the clients of {name}; see `dwctl region health`"
-        if all([await self._is_anothers(other) for other in others]):
+        if all([await self._is_claimed_by_another(other) for other in others]):
             return f"another upgrade has claimed all regions that could serve the clients of {name}"
-        return await self._lag(region, others)
+        return await self._describe_lag(region, others)
 
     async def _upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
         if not progress.phase and not progress.rolls:
-            await self._insist(leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll))
+            await self._ask_retryably(leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll))
         if progress.phase not in UPGRADED:
-            return _rolling(leg.region, progress)
+            return _describe_progress(leg.region, progress)
         return await self._note(
             leg, stage=RegionStage.DONE if leg.in_place else RegionStage.RETURNING, percent=leg.percent
         )
 
-    async def _climb(self, leg: RegionStep, progress: RegionProgress) -> str:
+    async def _ramp_up(self, leg: RegionStep, progress: RegionProgress) -> str:
         if progress.phase not in UPGRADED:
             return await self._note(leg, stage=RegionStage.UPGRADING, percent=0)
         hold_ms, gates = 1000 * self._spec.hold_seconds, self._spec.gates
         lag = ""
         if advance_ramp(leg, progress, hold_ms=hold_ms, gates=gates, in_step=True).percent > leg.percent:
-            region, others = await self._with_takers(leg.region)
+            region, others = await self._find_alternatives(leg.region)
             for other in others:
-                lag = lag or await self._lag(other, [region])
+                lag = lag or await self._describe_lag(other, [region])
 
         def climb(now: RegionStep) -> RegionStep:
-            """An approval that came meanwhile waits for the next look, which asks about the lag."""
+            """Advances the ramp. A concurrent approval waits for the next poll, which checks the lag."""
             return advance_ramp(now, progress, hold_ms=hold_ms, gates=gates, in_step=not lag and now == leg)
 
         if await self._rollouts.change_leg(self._job, leg.region, climb) != leg:
@@ -210,8 +210,11 @@ class _RolloutRun:
             return f"an approval: `{command}`{leg.reason and '; '}{leg.reason}"
         return lag or f"{leg.region} is held at {leg.percent} % for {format_duration(hold_ms / 1000)}"
 
-    async def _is_anothers(self, region: Region) -> bool:
-        """Two jobs may name different regions. Each claims before it asks, so at least one of them sees the other."""
+    async def _is_claimed_by_another(self, region: Region) -> bool:
+        """Returns whether another job has claimed the region.
+
+        Each job claims before it checks, so of two concurrent jobs at least one sees the other.
+        """
         try:
             claimant = await self._ask(region.name, AskClaimant())
         except SafetyRefused as error:
@@ -221,23 +224,23 @@ class _RolloutRun:
         own = (await self._failover.paxos.federation(deadline=self._failover.soon())).own
         return claimant not in {Claimant(), Claimant(region=own.name, job=self._job.id)}
 
-    async def _lag(self, source: Region, targets: Sequence[Region]) -> str:
-        """Clients that move should find what they wrote. Returns what they would miss, unless that is very little."""
+    async def _describe_lag(self, source: Region, targets: Sequence[Region]) -> str:
+        """Describes the writes that clients would miss after moving, or returns an empty string if the lag is small."""
         charter = await self._failover.charter()
-        found = await self._failover.gate.standing(
+        status = await self._failover.gate.standing(
             charter, source, *targets, without_parked=True, without_accounts=True
         )
         return (
-            f"{source.name} still has to replicate {lacking(found)}" if found.arrears.age_ms > CLOSE_BEHIND_MS else ""
+            f"{source.name} still has to replicate {lacking(status)}" if status.arrears.age_ms > CLOSE_BEHIND_MS else ""
         )
 
-    async def _with_takers(self, name: str) -> tuple[Region, list[Region]]:
+    async def _find_alternatives(self, name: str) -> tuple[Region, list[Region]]:
         matrix = await self._failover.matrix()
         region = matrix.federation.charter.named(name)
         return region, takers(matrix, region)
 
-    async def _insist(self, name: str, request: Ask[A]) -> A:
-        """Has the job wait for a pre-flight that fails: an operator can mend that, or cancel."""
+    async def _ask_retryably(self, name: str, request: Ask[A]) -> A:
+        """Sends a request, and makes a pre-flight failure retryable so that an operator can fix it or cancel."""
         try:
             return await self._ask(name, request)
         except SafetyRefused as error:
@@ -253,25 +256,25 @@ class _RolloutRun:
                 await self._job.report(flush=True)  # raises if this runner is the stale one, and not its job
             raise
 
-    async def _leg(self, name: str) -> RegionStep:
+    async def _read_step(self, name: str) -> RegionStep:
         return (await self._rollouts.of(self._job.id) or self._planned).leg(name)
 
     async def _note(self, leg: RegionStep, *, stage: RegionStage, percent: int = FULL, reason: str = "") -> str:
-        """Returns no blocker, so that the next look follows at once."""
+        """Stores the region's new stage. Returns an empty blocker, so that the next poll follows at once."""
         entered = RegionStep(region=leg.region, in_place=leg.in_place, stage=stage, percent=percent, reason=reason)
-        kept = () if stage is RegionStage.UPGRADING else leg.approvals
-        await self._rollouts.change_leg(self._job, leg.region, lambda _: replace(entered, approvals=kept))
+        approvals = () if stage is RegionStage.UPGRADING else leg.approvals
+        await self._rollouts.change_leg(self._job, leg.region, lambda _: replace(entered, approvals=approvals))
         return ""
 
 
-def _rolling(name: str, progress: RegionProgress) -> str:
+def _describe_progress(name: str, progress: RegionProgress) -> str:
     if progress.phase == Phase.STOPPED:
         return f"the upgrade of {name} has stopped ({progress.reason}); resume it or roll it back in that region"
     return f"the upgrade of {name}: {progress.phase or 'starting'}"
 
 
 @frozen
-class _Turn:
+class _PlannedRegion:
     leg: RegionStep | None
     """None for a region that runs the release already."""
     line: str
@@ -281,14 +284,15 @@ class _Turn:
 async def plan_rollout(spec: RolloutSpec, agent: RegionAgent, failover: FailoverContext, *, force: bool) -> JobPlan:
     """Returns the plan. Raises NotFound, SafetyRefused, and whatever any region's pre-flight raises."""
     matrix = await failover.matrix()
-    turns = [
-        await _turn(region, spec, agent, failover, matrix, force=force) for region in spec.turns(matrix.federation)
+    regions = [
+        await _plan_region(region, spec, agent, failover, matrix, force=force)
+        for region in spec.turns(matrix.federation)
     ]
-    legs = tuple(one.leg for one in turns if one.leg is not None)
+    legs = tuple(planned.leg for planned in regions if planned.leg is not None)
     if not legs:
         message = f"these regions already run {spec.target}"
         raise SafetyRefused(NOTHING_TO_DO, message, hint="see `dwctl upgrade status` in each region")
-    lines = [one.line for one in turns]
+    lines = [planned.line for planned in regions]
     if not all(leg.in_place for leg in legs):
         ladder, gates = "-".join(map(str, RAMP_WEIGHTS)), ", ".join(map(str, spec.gates))
         lines.append(
@@ -299,7 +303,7 @@ async def plan_rollout(spec: RolloutSpec, agent: RegionAgent, failover: Failover
     return JobPlan(
         steps=(CLAIM, *(f"region {leg.region}" for leg in legs)),
         lines=tuple(lines),
-        warnings=tuple(warning for one in turns for warning in one.warnings),
+        warnings=tuple(warning for planned in regions for warning in planned.warnings),
         details=to_json(RegionalRollout(job=0, target=spec.target, legs=legs)),
     )
 
@@ -321,9 +325,9 @@ def region_errors(region: Region) -> Iterator[None]:
         raise
 
 
-async def _turn(
+async def _plan_region(
     region: Region, spec: RolloutSpec, agent: RegionAgent, failover: FailoverContext, matrix: Matrix, *, force: bool
-) -> _Turn:
+) -> _PlannedRegion:
     name = region.name
     try:
         with region_errors(region):
@@ -332,21 +336,23 @@ async def _turn(
         hint = "restore access to the region, or select the others with --region and upgrade it later"
         raise SafetyRefused("upgrade.region_unreachable", error.message, hint=hint) from error
     if plan.upgraded:
-        return _Turn(leg=None, line=f"{name} already runs {spec.target}")
+        return _PlannedRegion(leg=None, line=f"{name} already runs {spec.target}")
     warnings = [f"{name}: {warning}" for warning in plan.warnings]
     if has_clients(region):
         others = takers(matrix, region)
-        if not (danger := await _why_clients_stay(region, others, failover, matrix)):
+        if not (danger := await _find_drain_blocker(region, others, failover, matrix)):
             line = f"{name} redirects its clients to the other regions and is upgraded to {spec.target}"
-            return _Turn(leg=RegionStep(region=name), line=line, warnings=warnings)
+            return _PlannedRegion(leg=RegionStep(region=name), line=line, warnings=warnings)
         danger += f", so {name} keeps serving its clients during the upgrade"
         warnings.append(overridden("upgrade.no_stand_in", danger, "see `dwctl region health`", force=force))
     line = f"{name} is upgraded to {spec.target} without changing its weight"
-    return _Turn(leg=RegionStep(region=name, in_place=True), line=line, warnings=warnings)
+    return _PlannedRegion(leg=RegionStep(region=name, in_place=True), line=line, warnings=warnings)
 
 
-async def _why_clients_stay(region: Region, others: Sequence[Region], failover: FailoverContext, matrix: Matrix) -> str:
+async def _find_drain_blocker(
+    region: Region, others: Sequence[Region], failover: FailoverContext, matrix: Matrix
+) -> str:
     if not others:
         return "no other region can serve its clients"
-    found = await failover.gate.standing(matrix.federation.charter, region, *others, without_accounts=True)
-    return f"no other region stores the buckets {first_few(found.stranded)}" if found.stranded else ""
+    status = await failover.gate.standing(matrix.federation.charter, region, *others, without_accounts=True)
+    return f"no other region stores the buckets {first_few(status.stranded)}" if status.stranded else ""

@@ -1,4 +1,4 @@
-"""What the region that runs an upgrade of regions asks the others, and itself."""
+"""Defines the requests that the coordinator of a multi-region upgrade sends to each region, including its own."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.regions.membership.ports import Ask
 
 @frozen
 class RegionPlan:
-    """What a region that could be upgraded now says to that."""
+    """The reply of a region whose pre-flight checks allow the upgrade."""
 
     upgraded: bool = False
     """It runs the release already."""
@@ -21,7 +21,7 @@ class RegionPlan:
 
 @frozen
 class PlanRegion(Ask[RegionPlan]):
-    """Has a region plan "upgrade.roll" with these arguments. It raises what its pre-flight raises."""
+    """Asks a region to plan "upgrade.roll" with these arguments. Raises whatever its pre-flight raises."""
 
     arguments: tuple[JobArgument, ...]
 
@@ -36,7 +36,7 @@ class SteerRegion(Ask[RegionProgress]):
 
 @frozen
 class RollRegion(Ask[RegionProgress]):
-    """Has a region start "upgrade.roll", unless it has done so since it was claimed."""
+    """Asks a region to start "upgrade.roll", unless it has done so since it was claimed."""
 
     warrant: Warrant
     arguments: tuple[JobArgument, ...]
@@ -56,7 +56,7 @@ class Claimant:
     region: str = ""
     job: int = 0
     series: str = field(default="", compare=False)
-    """The series that the answering region is finalised at. Release 1.1 does not say."""
+    """The series at which the responding region is finalized. Release 1.1 leaves it empty."""
 
 
 @frozen

@@ -28,11 +28,11 @@ class RolloutStore:
         self._records = Records(KIND, RegionalRollout, meta=meta, clock=clock)
 
     async def newest(self) -> RegionalRollout | None:
-        return next(reversed([kept.value async for kept in self._records.each()]), None)
+        return next(reversed([record.value async for record in self._records.each()]), None)
 
     async def of(self, job: int) -> RegionalRollout | None:
-        found = await self._records.find(numbered(job))
-        return found.value if found else None
+        record = await self._records.find(numbered(job))
+        return record.value if record else None
 
     async def open(self, job: RunningJob, rollout: RegionalRollout) -> None:
         """Adds the rollout, unless the job has already done so."""
@@ -42,8 +42,8 @@ class RolloutStore:
 
     async def change_leg(self, job: RunningJob, region: str, change: Callable[[RegionStep], RegionStep]) -> RegionStep:
         """Applies `change` to a region's step, and stores the result together with its event."""
-        kept = await self._change(job.id, region, lambda old: old.with_leg(change(old.leg(region))), job.fence)
-        return kept.leg(region)
+        rollout = await self._change(job.id, region, lambda old: old.with_leg(change(old.leg(region))), job.fence)
+        return rollout.leg(region)
 
     async def approve(self, region: str, percent: int, *, by: str) -> RegionalRollout:
         """Approves a weight in the newest rollout. Raises NotFound, and Conflict unless it awaits approval."""
@@ -56,18 +56,18 @@ class RolloutStore:
         self, job: int, region: str, change: Callable[[RegionalRollout], RegionalRollout], fence: Fence | None
     ) -> RegionalRollout:
         async def attempt() -> RegionalRollout:
-            if (kept := await self._records.find(numbered(job))) is None:
+            if (record := await self._records.find(numbered(job))) is None:
                 hint = "run the command in the region where the upgrade was started"
                 raise NotFound("upgrade.no_itinerary", "no multi-region upgrade was started in this region", hint=hint)
-            if (new := change(kept.value)) != kept.value:
-                event = _event(kept, new.leg(region))
-                await self._records.put(kept.name, new, expected=kept.revision, event=event, fence=fence)
+            if (new := change(record.value)) != record.value:
+                event = _build_event(record, new.leg(region))
+                await self._records.put(record.name, new, expected=record.revision, event=event, fence=fence)
             return new
 
         return await until_uncontended(KIND, attempt)
 
 
-def _event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
+def _build_event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
     old, by = before.value.leg(leg.region), ""
     if leg.awaits:
         kind, text = "held", f"is waiting for approval of {leg.awaits} %{leg.reason and ': '}{leg.reason}"
@@ -78,7 +78,7 @@ def _event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
             leg.approvals[-1].by,
         )
     else:
-        kind, text = _told(leg, before.value.target)
+        kind, text = _describe_stage(leg, before.value.target)
     return RecordEvent(
         kind=f"upgrade.region_{kind}",
         text=f"Region {leg.region} {text}",
@@ -89,7 +89,7 @@ def _event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
     )
 
 
-def _told(leg: RegionStep, target: str) -> tuple[str, str]:
+def _describe_stage(leg: RegionStep, target: str) -> tuple[str, str]:
     """Returns the suffixes of the event's kind and of its text."""
     match leg.stage:
         case RegionStage.WAITING | RegionStage.LEAVING | RegionStage.RETURNING:

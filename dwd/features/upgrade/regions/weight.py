@@ -24,7 +24,7 @@ READ_SECONDS = 1.0
 
 
 class Weight:
-    """It holds no state."""
+    """Computes this region's traffic weight. It is stateless."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -32,18 +32,21 @@ class Weight:
         self._upgrades = UpgradeStore(meta, clock)
 
     async def percent(self) -> int:
-        """Returns what was ordered, but the full weight while no other region can take the clients."""
+        """Returns the requested weight, or the full weight while no other region can take the clients."""
         view = self._meta.view
         if view.topology_or_none() is None or (federation := view.federation()) is None:
             return FULL
-        claim = next((kept.value.live_claim for kept in self._consents.known(view)), None)
-        if claim is None or claim.percent == FULL or self._went_back(claim):
+        claim = next((record.value.live_claim for record in self._consents.known(view)), None)
+        if claim is None or claim.percent == FULL or self._was_rolled_back(claim):
             return FULL
         row = await self._meta.read_nearby(CONTROL_GROUP, GetOutlook(), deadline=self._clock.monotonic() + READ_SECONDS)
         outlook = replace(decode_value(Outlook, row.outlook), now_unix_ms=self._clock.unix_ms())
         return claim.percent if takers(Matrix(federation, outlook), federation.own) else FULL
 
-    def _went_back(self, claim: Claim) -> bool:
-        """It does not wait for the job: after a rollback there may be no node left that could tell the balancers."""
+    def _was_rolled_back(self, claim: Claim) -> bool:
+        """Returns whether the claimed upgrade was rolled back.
+
+        This does not wait for the job, because after a rollback no node may be able to update the load balancers.
+        """
         upgrade = upgrade_of(claim, self._upgrades.known(self._meta.view))
         return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -29,14 +29,19 @@ class GrpcMigrating:
         self._channels = channels
 
     async def tell(self, node: NodeId) -> NodeVersions:
-        told = await call(self._stub(node).TellVersions, pb.TellVersionsRequest(), seconds=CALL_SECONDS, mutation=False)
-        held = (HeldGroup(group=GroupId(one.group), version=one.version, leads=one.leads) for one in told.groups)
-        return NodeVersions(checksums=dict(told.checksums), groups=tuple(held))
+        reply = await call(
+            self._stub(node).TellVersions, pb.TellVersionsRequest(), seconds=CALL_SECONDS, mutation=False
+        )
+        replicas = (
+            HeldGroup(group=GroupId(replica.group), version=replica.version, leads=replica.leads)
+            for replica in reply.groups
+        )
+        return NodeVersions(checksums=dict(reply.checksums), groups=tuple(replicas))
 
     async def rehearse(self, node: NodeId, group: GroupId, version: int) -> DryRunResult:
         request = pb.RehearseRequest(group=group, version=version)
-        done = await call(self._stub(node).Rehearse, request, seconds=LONG_SECONDS, mutation=False)
-        return DryRunResult(rows=done.rows, seconds=done.seconds, fault=done.fault)
+        reply = await call(self._stub(node).Rehearse, request, seconds=LONG_SECONDS, mutation=False)
+        return DryRunResult(rows=reply.rows, seconds=reply.seconds, fault=reply.fault)
 
     async def cut_logs(self, node: NodeId, marks: Mapping[GroupId, LogIndex]) -> None:
         request = pb.CutLogsRequest(marks={int(group): index for group, index in marks.items()})
@@ -54,13 +59,16 @@ class MigratingService(migrating_pb2_grpc.MigratingServicer):
         migrating_pb2_grpc.add_MigratingServicer_to_server(self, server)
 
     async def TellVersions(self, request: pb.TellVersionsRequest, context: Any) -> pb.TellVersionsReply:
-        told = self._local.tell()
-        held = [pb.HeldGroup(group=one.group, version=one.version, leads=one.leads) for one in told.groups]
-        return pb.TellVersionsReply(checksums=told.checksums, groups=held)
+        versions = self._local.tell()
+        replicas = [
+            pb.HeldGroup(group=replica.group, version=replica.version, leads=replica.leads)
+            for replica in versions.groups
+        ]
+        return pb.TellVersionsReply(checksums=versions.checksums, groups=replicas)
 
     async def Rehearse(self, request: pb.RehearseRequest, context: Any) -> pb.RehearseReply:
-        done = await self._local.rehearse(GroupId(request.group), request.version)
-        return pb.RehearseReply(rows=done.rows, seconds=done.seconds, fault=done.fault)
+        result = await self._local.rehearse(GroupId(request.group), request.version)
+        return pb.RehearseReply(rows=result.rows, seconds=result.seconds, fault=result.fault)
 
     async def CutLogs(self, request: pb.CutLogsRequest, context: Any) -> pb.CutLogsReply:
         await self._local.cut_logs({GroupId(group): LogIndex(index) for group, index in request.marks.items()})

@@ -19,7 +19,7 @@ ASKED_AT_ONCE = 64
 
 
 async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], active_version: int) -> None:
-    """Raises VersionRefused if a peer that answers is too old. Nobody is asked if the active version rules that out."""
+    """Raises VersionRefused if a responding peer is too old. Skips the check if the active version rules that out."""
     if active_version >= PREVIOUS_SERIES.version:
         return
     too_old: list[pb.NodeInfo] = []
@@ -34,7 +34,7 @@ async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], 
 
     await for_each_concurrent(list(peers), ask, at_once=ASKED_AT_ONCE)
     if too_old:
-        name, release = min((one.name, one.version) for one in too_old)
+        name, release = min((node.name, node.version) for node in too_old)
         raise VersionRefused(
             "release.skipped",
             f"node {name} runs dwd {release}, and dwd {THIS} cannot run alongside it",

@@ -24,15 +24,15 @@ _GIVEN_UP = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 async def take_snapshot(channels: Channels, topology: Topology, groups: Sequence[GroupId]) -> ClusterSnapshot:
     """Queries all nodes. `groups` lists every group that should exist."""
-    told: dict[NodeId, pb.NodeStatusReply] = {}
+    replies: dict[NodeId, pb.NodeStatusReply] = {}
 
     async def ask(row: NodeRow) -> None:
         with suppress(DwError):
             stub = admin_pb2_grpc.AdminStub(channels.to(row.node))
-            told[row.node] = await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False)
+            replies[row.node] = await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False)
 
     await for_each_concurrent(topology.nodes, ask, at_once=ASKED_AT_ONCE)
-    return build_snapshot(topology, groups, told)
+    return build_snapshot(topology, groups, replies)
 
 
 def build_snapshot(
@@ -40,23 +40,25 @@ def build_snapshot(
 ) -> ClusterSnapshot:
     """Combines the answers. If two nodes claim to lead a group, the one with the higher term wins."""
     names = {hex_id(row.node): row.name for row in topology.nodes}
-    claims = sorted((one for reply in told.values() for one in reply.groups if _is_led(one)), key=lambda one: one.term)
+    claims = sorted(
+        (info for reply in told.values() for info in reply.groups if _is_from_leader(info)), key=lambda info: info.term
+    )
     led = {
-        GroupId(one.group): GroupSnapshot(
-            commit=one.commit_index,
-            members=frozenset(names[m.node] for m in one.members if m.node in names),
-            learners=frozenset(names[m.node] for m in one.members if m.node in names and m.role == "learner"),
+        GroupId(info.group): GroupSnapshot(
+            commit=info.commit_index,
+            members=frozenset(names[m.node] for m in info.members if m.node in names),
+            learners=frozenset(names[m.node] for m in info.members if m.node in names and m.role == "learner"),
         )
-        for one in claims
+        for info in claims
     }
-    short = {one.group: one.blocks_short for reply in told.values() for one in reply.shards if one.leads}
+    short = {info.group: info.blocks_short for reply in told.values() for info in reply.shards if info.leads}
     shards = [group for group in groups if group_kind(group) == "shard"]
-    wanted: dict[NodeId, list[str]] = {}
+    expected_devices: dict[NodeId, list[str]] = {}
     for device in topology.devices:
         if device.state not in _GIVEN_UP:
-            wanted.setdefault(device.node, []).append(hex_id(device.device))
+            expected_devices.setdefault(device.node, []).append(hex_id(device.device))
     return ClusterSnapshot(
-        nodes={row.name: _node(row, told.get(row.node), wanted.get(row.node, [])) for row in topology.nodes},
+        nodes={row.name: _node(row, told.get(row.node), expected_devices.get(row.node, [])) for row in topology.nodes},
         groups={group: led.get(group) for group in groups},
         short=sum(short[group] for group in shards) if all(group in short for group in shards) else None,
     )
@@ -65,8 +67,14 @@ def build_snapshot(
 def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]) -> NodeSnapshot:
     if reply is None:
         return NodeSnapshot(row=row)
-    states = dict.fromkeys(devices, "missing") | {one.id: one.state for one in reply.devices if one.id in devices}
-    sound = (one for one in reply.groups if not one.quarantined and all(m.state != "failed" for m in _own(one, row)))
+    states = dict.fromkeys(devices, "missing") | {
+        device.id: device.state for device in reply.devices if device.id in devices
+    }
+    healthy = (
+        group
+        for group in reply.groups
+        if not group.quarantined and all(m.state != "failed" for m in _find_own_members(group, row))
+    )
     return NodeSnapshot(
         row=row,
         release=reply.node.version,
@@ -74,18 +82,18 @@ def _node(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]
         memory_bytes=max(reply.node.memory_bytes, reply.node.largest_child_bytes),
         child_failure=reply.node.child_failure,
         child_failure_age_seconds=reply.node.child_failure_age_seconds,
-        leads=frozenset(GroupId(one.group) for one in reply.groups if _is_led(one)),
-        applied={GroupId(one.group): one.applied_index for one in sound},
+        leads=frozenset(GroupId(group.group) for group in reply.groups if _is_from_leader(group)),
+        applied={GroupId(group.group): group.applied_index for group in healthy},
         faults=tuple(
-            f"device {one} of {row.name} is {state}" for one, state in states.items() if state not in _SERVING
+            f"device {device} of {row.name} is {state}" for device, state in states.items() if state not in _SERVING
         ),
     )
 
 
-def _is_led(group: pb.GroupInfo) -> bool:
+def _is_from_leader(group: pb.GroupInfo) -> bool:
     """Returns whether the report comes from the leader, which alone marks a member as the leader."""
     return any(member.state == "leader" for member in group.members)
 
 
-def _own(group: pb.GroupInfo, row: NodeRow) -> list[pb.MemberInfo]:
+def _find_own_members(group: pb.GroupInfo, row: NodeRow) -> list[pb.MemberInfo]:
     return [member for member in group.members if member.node == hex_id(row.node)]

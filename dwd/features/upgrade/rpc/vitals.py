@@ -1,4 +1,4 @@
-"""What pre-flight asks the daemons. Release 1.0 answers all of it."""
+"""Queries the daemons for the pre-flight checks. Release 1.0 supports all these calls."""
 
 from __future__ import annotations
 
@@ -16,25 +16,27 @@ MACHINE_SECONDS = 5.0
 
 
 class GrpcVitals:
-    """`dwd.features.upgrade.preflight.Vitals`. The status is asked of this node, over the wire as of any other."""
+    """Implements `dwd.features.upgrade.preflight.Vitals`. It queries even the local node over gRPC."""
 
     def __init__(self, node: NodeId, channels: Channels) -> None:
         self._node, self._channels = node, channels
 
     async def status(self) -> tuple[list[Daemon], list[Credential]]:
         stub = admin_pb2_grpc.AdminStub(self._channels.to(self._node))
-        told = await call(stub.ClusterStatus, admin_pb2.ClusterStatusRequest(), seconds=STATUS_SECONDS, mutation=False)
+        reply = await call(stub.ClusterStatus, admin_pb2.ClusterStatusRequest(), seconds=STATUS_SECONDS, mutation=False)
         daemons = [
-            Daemon(name=one.name, up=one.state == "up", release=one.version, failed_over=one.failed_over)
-            for one in told.nodes
+            Daemon(name=node.name, up=node.state == "up", release=node.version, failed_over=node.failed_over)
+            for node in reply.nodes
         ]
-        held: list[tuple[str, admin_pb2.Certificate | admin_pb2.Authority]] = [
-            *((one.name, one.certificate) for one in told.nodes if one.certificate.ends_unix_ms),
-            *(("the CA", one) for one in told.authorities if one.state == "signing"),
+        certificates: list[tuple[str, admin_pb2.Certificate | admin_pb2.Authority]] = [
+            *((node.name, node.certificate) for node in reply.nodes if node.certificate.ends_unix_ms),
+            *(("the CA", authority) for authority in reply.authorities if authority.state == "signing"),
         ]
         return daemons, [
-            Credential(holder=name, seconds_left=(one.ends_unix_ms - told.now_unix_ms) / 1000, alarmed=bool(one.alarm))
-            for name, one in held
+            Credential(
+                holder=name, seconds_left=(cert.ends_unix_ms - reply.now_unix_ms) / 1000, alarmed=bool(cert.alarm)
+            )
+            for name, cert in certificates
         ]
 
     async def disks(self, node: NodeId) -> tuple[Disk, ...]:

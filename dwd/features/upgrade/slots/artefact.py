@@ -1,4 +1,4 @@
-"""An artefact is one file that holds a release and its libraries. It is a ZIP archive without compression.
+"""Reads and writes artifacts: uncompressed ZIP archives that hold a release and its libraries.
 
     manifest.json   the release, and the name, size and SHA-256 of each wheel (`core.manifest`)
     manifest.sig    64 bytes: the Ed25519 signature of the manifest
@@ -34,13 +34,13 @@ ANEW = "download the artifact again"
 
 
 def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> Manifest:
-    """Writes an artefact of wheels, and of the wheels in directories. Raises InvalidArgument, StorageFailed."""
-    found = (path for source in sources for path in (source.glob("*.whl") if portable.is_dir(source) else (source,)))
-    paths = sorted(found, key=lambda path: path.name)
-    release = _release_among(paths)
+    """Packs wheels, given as files or directories, into an artifact. Raises InvalidArgument, StorageFailed."""
+    wheels = (path for source in sources for path in (source.glob("*.whl") if portable.is_dir(source) else (source,)))
+    paths = sorted(wheels, key=lambda path: path.name)
+    release = _find_release(paths)
     scratch = out.with_name(f".{out.name}.new")
     try:
-        manifest = Manifest(release=str(release), wheels=tuple(map(_described, paths)))
+        manifest = Manifest(release=str(release), wheels=tuple(map(_describe_wheel, paths)))
         encoded = to_json(manifest)
         with scratch.open("wb") as stream:
             with zipfile.ZipFile(stream, "w") as archive:
@@ -59,7 +59,7 @@ def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> 
     return manifest
 
 
-def _release_among(paths: Sequence[Path]) -> Release:
+def _find_release(paths: Sequence[Path]) -> Release:
     hint = "pass one dwd wheel and one wheel for each dependency"
     if missing := [path for path in paths if not portable.is_file(path)]:
         raise InvalidArgument("slot.bad_wheels", f"{missing[0]} not found", hint=hint)
@@ -73,14 +73,14 @@ def _release_among(paths: Sequence[Path]) -> Release:
     return Release.parse(str(own[0]))
 
 
-def _described(path: Path) -> Wheel:
+def _describe_wheel(path: Path) -> Wheel:
     with path.open("rb") as stream:
         digest = hashlib.file_digest(stream, "sha256")
         return Wheel(name=path.name, size_bytes=stream.tell(), sha256=digest.hexdigest())
 
 
 class Artefact:
-    """An open artefact whose manifest a trusted key has signed."""
+    """An open artifact whose manifest a trusted key has signed."""
 
     def __init__(self, archive: zipfile.ZipFile, trusted: Mapping[str, bytes]) -> None:
         self._archive = archive
@@ -89,19 +89,19 @@ class Artefact:
             raise Corrupt(
                 "slot.damaged", "the artifact is compressed, so it was not created by `dwd slot pack`", hint=ANEW
             )
-        with _reading(), archive.open(MANIFEST) as manifest, archive.open(SIGNATURE) as signature:
+        with _translate_read_errors(), archive.open(MANIFEST) as manifest, archive.open(SIGNATURE) as signature:
             encoded, signed = manifest.read(MANIFEST_BYTES_MAX), signature.read(MANIFEST_BYTES_MAX)
         self.manifest, self.signer = verified(encoded, signed, trusted)
 
     @classmethod
     @contextmanager
     def open(cls, path: Path, trusted: Mapping[str, bytes]) -> Iterator[Artefact]:
-        """Raises NotFound, Corrupt, and whatever `verified` raises."""
+        """Opens and verifies an artifact. Raises NotFound, Corrupt, and whatever `verified` raises."""
         if not portable.is_file(path):
             raise NotFound(
                 "slot.no_artefact", f"file {path} not found", hint="specify a file created by `dwd slot pack`"
             )
-        with _reading():
+        with _translate_read_errors():
             archive = zipfile.ZipFile(path)
         with archive:
             yield cls(archive, trusted)
@@ -110,23 +110,23 @@ class Artefact:
         """Copies a wheel out and checks the copy, which nobody else can change afterwards. Raises Corrupt, OSError."""
         digest = hashlib.sha256()
         with target.open("wb") as out:
-            for piece in self._pieces(wheel):
+            for piece in self._read_chunks(wheel):
                 digest.update(piece)
                 out.write(piece)
         if digest.hexdigest() != wheel.sha256:
             raise Corrupt("slot.bad_hash", f"{wheel.name} does not match its signed checksum", hint=ANEW)
 
-    def _pieces(self, wheel: Wheel) -> Iterator[bytes]:
+    def _read_chunks(self, wheel: Wheel) -> Iterator[bytes]:
         """Reads at most one byte more than was signed."""
         left = wheel.size_bytes + 1
-        with _reading(), self._archive.open(f"wheels/{wheel.name}") as entry:
+        with _translate_read_errors(), self._archive.open(f"wheels/{wheel.name}") as entry:
             while piece := entry.read(min(left, MIB)):
                 left -= len(piece)
                 yield piece
 
 
 @contextmanager
-def _reading() -> Iterator[None]:
+def _translate_read_errors() -> Iterator[None]:
     try:
         yield
     except (zipfile.BadZipFile, KeyError, OverflowError, EOFError, OSError, RuntimeError, ValueError) as error:

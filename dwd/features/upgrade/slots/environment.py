@@ -56,11 +56,11 @@ def require_own(environment: Path) -> None:
 def libraries_of(environment: Path) -> Path:
     """Returns where another environment keeps its packages. Raises InvalidArgument, SafetyRefused."""
     require_own(environment)
-    found = environment.resolve() / _PACKAGES
-    if not portable.is_dir(found):
+    packages = environment.resolve() / _PACKAGES
+    if not portable.is_dir(packages):
         hint = "specify a virtual environment with the same Python version"
-        raise InvalidArgument("slot.no_libraries", f"{found} not found", hint=hint)
-    return found
+        raise InvalidArgument("slot.no_libraries", f"{packages} not found", hint=hint)
+    return packages
 
 
 def create(root: Path, libraries: Path | None) -> None:
@@ -79,7 +79,7 @@ def create(root: Path, libraries: Path | None) -> None:
 
 
 def unpack(wheel: Path, root: Path) -> None:
-    """Raises Corrupt."""
+    """Extracts a wheel's importable files into the environment. Raises Corrupt."""
     try:
         with zipfile.ZipFile(wheel) as archive:
             for entry in archive.infolist():
@@ -108,50 +108,53 @@ def _place(name: str) -> PurePosixPath | None:
 
 
 def finish(root: Path, home: Path, release: Release, libraries: Path | None) -> None:
-    """Readies the environment for its life at `home`, and tries it. Raises InvalidArgument for one that cannot run."""
-    own = _own_distribution([root / _PACKAGES, *filter(None, [libraries])])
+    """Prepares the environment to run from `home`, and tests it. Raises InvalidArgument if it cannot run."""
+    own = _find_dwd_distribution([root / _PACKAGES, *filter(None, [libraries])])
     for entry in own.entry_points.select(group="console_scripts"):
         script = root / "bin" / entry.name
         script.write_text(_SCRIPT.format(python=home / "bin" / "python", module=entry.module, function=entry.attr))
         script.chmod(0o755)
     # The daemon may not write here, and would compile at every start. Some libraries hold files that do not compile.
-    _python(root, ["-m", "compileall", "-qq", str(root / _PACKAGES)], COMPILE_SECONDS)
-    if (told := release_of(root)) != release:
+    _run_python(root, ["-m", "compileall", "-qq", str(root / _PACKAGES)], COMPILE_SECONDS)
+    if (reported := release_of(root)) != release:
         raise InvalidArgument(
-            "slot.broken", f"the wheel of {release} contains release {told}", hint="pack the artifact again"
+            "slot.broken", f"the wheel of {release} contains release {reported}", hint="pack the artifact again"
         )
 
 
-def _own_distribution(searched: Sequence[Path]) -> importlib.metadata.Distribution:
-    """Returns that of dwd, once all that it requires is found. A daemon imports some libraries only after days."""
-    found = reversed(list(importlib.metadata.distributions(path=list(map(str, searched)))))
-    present = {str(canonicalize_name(one.name)): one for one in found}
+def _find_dwd_distribution(searched: Sequence[Path]) -> importlib.metadata.Distribution:
+    """Returns dwd's distribution after checking that all its dependencies are present.
+
+    This cannot be left to startup, because a daemon imports some libraries only after days.
+    """
+    packages = reversed(list(importlib.metadata.distributions(path=list(map(str, searched)))))
+    present = {str(canonicalize_name(package.name)): package for package in packages}
     waiting, seen = [Requirement("dwd")], set()
     while waiting:
-        wanted = waiting.pop()
-        one = present.get(canonicalize_name(wanted.name))
-        if one is None or not wanted.specifier.contains(one.version, prereleases=True):
+        requirement = waiting.pop()
+        package = present.get(canonicalize_name(requirement.name))
+        if package is None or not requirement.specifier.contains(package.version, prereleases=True):
             hint = "pack the wheels of all dependencies, or use installed ones with --libraries"
-            raise InvalidArgument("slot.incomplete", f"the release requires {wanted}, which is missing", hint=hint)
-        if one.name not in seen:
-            seen.add(one.name)
-            needs = map(Requirement, one.requires or ())
+            raise InvalidArgument("slot.incomplete", f"the release requires {requirement}, which is missing", hint=hint)
+        if package.name not in seen:
+            seen.add(package.name)
+            needs = map(Requirement, package.requires or ())
             waiting += [need for need in needs if need.marker is None or need.marker.evaluate({"extra": ""})]
     return present["dwd"]
 
 
 def release_of(root: Path) -> Release:
     """Asks the dwd of an environment which release it is. Raises InvalidArgument."""
-    done = _python(root, [str(root / "bin" / "dwd"), "--version"], ASK_SECONDS)
-    if done.returncode != 0:
-        said = done.stderr.strip()[-SAID_CHARACTERS_MAX:]
+    result = _run_python(root, [str(root / "bin" / "dwd"), "--version"], ASK_SECONDS)
+    if result.returncode != 0:
+        stderr = result.stderr.strip()[-SAID_CHARACTERS_MAX:]
         raise InvalidArgument(
-            "slot.broken", f"cannot run dwd in {root}: {said}", hint="use another build of the release"
+            "slot.broken", f"cannot run dwd in {root}: {stderr}", hint="use another build of the release"
         )
-    return Release.parse(done.stdout.strip().removeprefix("dwd "))
+    return Release.parse(result.stdout.strip().removeprefix("dwd "))
 
 
-def _python(root: Path, arguments: Sequence[str], seconds: float) -> subprocess.CompletedProcess[str]:
+def _run_python(root: Path, arguments: Sequence[str], seconds: float) -> subprocess.CompletedProcess[str]:
     command = [str(root / "bin" / "python"), "-I", *arguments]
     try:
         return subprocess.run(command, capture_output=True, text=True, check=False, timeout=seconds)  # noqa: S603

@@ -29,7 +29,7 @@ FAULT_CHARACTERS_MAX = 1_000
 
 
 class _NoAnswer(Exception):
-    """A command printed no JSON. That is a finding about the release, and no failure of the examination."""
+    """A command printed no JSON. This is reported as a fault of the release, not of the check."""
 
 
 @frozen
@@ -72,8 +72,8 @@ class Examiner:
         series = next(known, Series(name=release.series, follows="", version=0))
         try:
             async with asyncio.timeout(self._seconds), self._turn:
-                found = await self._recalled_or_run(slot)
-            series, faults = found.series, list(found.faults)
+                fitness = await self._run_cached(slot)
+            series, faults = fitness.series, list(fitness.faults)
         except _NoAnswer as error:
             faults = [str(error)]
         except TimeoutError:
@@ -83,7 +83,7 @@ class Examiner:
         faults = [*map(str, self._own_faults()), *faults]
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 
-    async def _recalled_or_run(self, slot: Slot) -> Fitness:
+    async def _run_cached(self, slot: Slot) -> Fitness:
         """Reads the cache key before the run, so that a change during the run invalidates the result."""
         installed = slot.path.lstat()
         grounds = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
@@ -97,10 +97,12 @@ class Examiner:
 
     async def _run(self, slot: Slot) -> Fitness:
         if slot.release.series == SERIES[0].name:  # it has no `examine`
-            return Fitness(series=SERIES[0], faults=_faults(await _ask(slot, "check-config", *self._options)))
-        told = await _ask(slot, "examine", *self._options)
-        series = Series(name=str(told["series"]), follows=str(told["follows"]), version=int(told["version"]))
-        return Fitness(series=series, faults=_faults(told))
+            return Fitness(
+                series=SERIES[0], faults=_parse_faults(await _run_command(slot, "check-config", *self._options))
+            )
+        report = await _run_command(slot, "examine", *self._options)
+        series = Series(name=str(report["series"]), follows=str(report["follows"]), version=int(report["version"]))
+        return Fitness(series=series, faults=_parse_faults(report))
 
 
 def _digest(path: Path) -> bytes | None:
@@ -110,7 +112,7 @@ def _digest(path: Path) -> bytes | None:
         return None
 
 
-async def _ask(slot: Slot, command: str, *options: str) -> Any:
+async def _run_command(slot: Slot, command: str, *options: str) -> Any:
     """Returns the JSON that the command prints, whatever its exit code."""
     arguments = ("-P", str(slot.program), command, *options, "--json")
     process = await asyncio.create_subprocess_exec(
@@ -119,24 +121,24 @@ async def _ask(slot: Slot, command: str, *options: str) -> Any:
     try:
         with suppress(OSError):  # it has ended already, or runs nicer than that
             os.setpriority(os.PRIO_PROCESS, process.pid, NICE)
-        printed, complaint = await process.communicate()
+        stdout, stderr = await process.communicate()
     finally:
         with suppress(ProcessLookupError):
             process.kill()
         await process.wait()
     try:
-        return json.loads(printed)
+        return json.loads(stdout)
     except ValueError as error:
-        said = " ".join(complaint.decode(errors="replace").split())[-FAULT_CHARACTERS_MAX // 2 :]
+        stderr_tail = " ".join(stderr.decode(errors="replace").split())[-FAULT_CHARACTERS_MAX // 2 :]
         how = described_end(process.returncode or 0)
-        raise _NoAnswer(f"`dwd {command}` of {slot.release} ended with {how}: {said}") from error
+        raise _NoAnswer(f"`dwd {command}` of {slot.release} ended with {how}: {stderr_tail}") from error
 
 
-def _faults(answer: Any) -> tuple[str, ...]:
-    """A fault is a sentence, or an object with the path of a setting, a message and a hint."""
-    return tuple(fault if isinstance(fault, str) else _sentence(fault) for fault in answer["faults"])
+def _parse_faults(answer: Any) -> tuple[str, ...]:
+    """Returns the faults as text. Each arrives as a string, or as an object with a path, message and hint."""
+    return tuple(fault if isinstance(fault, str) else _format_fault(fault) for fault in answer["faults"])
 
 
-def _sentence(fault: dict[str, str]) -> str:
+def _format_fault(fault: dict[str, str]) -> str:
     text = f"{fault['path']}: {fault['message']}" if fault.get("path") else fault["message"]
     return f"{text} ({fault['hint']})" if fault.get("hint") else text

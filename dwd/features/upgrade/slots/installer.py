@@ -1,4 +1,4 @@
-"""Installs a release from a signed artefact, or links to an environment that root has already created.
+"""Installs a release from a signed artifact, or links to an environment that root has already created.
 
 A slot is built under a temporary name, synced, and renamed. A killed installation resumes after the last wheel that it
 unpacked. A failed one removes its files, so that a full disk gets its space back.
@@ -40,7 +40,7 @@ def install(
     libraries: Path | None = None,
     report: Callable[[str], None] = lambda _: None,
 ) -> InstallResult:
-    """Installs an artefact. `libraries` is an environment that has the dependencies which the artefact lacks.
+    """Installs an artifact. `libraries` is an environment that provides any dependencies that it lacks.
 
     `report` gets a line before each slow step.
     Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.changing` do.
@@ -50,8 +50,8 @@ def install(
         origin = Origin(manifest=artefact.manifest, signer=artefact.signer, libraries=str(lent or ""))
         slot = release_dir.place(Release.parse(origin.manifest.release))
         if os.path.lexists(slot.path):
-            if (there := slot.origin()) is None or there.manifest != origin.manifest:
-                raise _taken(slot)
+            if (existing := slot.origin()) is None or existing.manifest != origin.manifest:
+                raise _make_exists_error(slot)
             return InstallResult(slot=slot, changed=False)
         environment.require_fit(wheel.name for wheel in origin.manifest.wheels)
         unfinished = release_dir.root / f".new-{slot.release}"
@@ -82,7 +82,7 @@ def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
     with release_dir.changing():
         if os.path.lexists(slot.path):
             if slot.path.resolve() != target:
-                raise _taken(slot)
+                raise _make_exists_error(slot)
             return InstallResult(slot=slot, changed=False)
         slot.path.symlink_to(target)
         OsFiles().sync_directory(release_dir.root)
@@ -114,7 +114,7 @@ def _unpack(artefact: Artefact, root: Path, libraries: Path | None, report: Call
 
 
 def _sync_file_system(path: Path) -> None:
-    """One syncfs(2) takes the place of an fsync for each of some 20,000 files."""
+    """Syncs the whole file system, which replaces an fsync for each of about 20,000 files."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         portable.sync_file_system(descriptor)
@@ -122,7 +122,7 @@ def _sync_file_system(path: Path) -> None:
         os.close(descriptor)
 
 
-def _taken(slot: Slot) -> AlreadyExists:
+def _make_exists_error(slot: Slot) -> AlreadyExists:
     return AlreadyExists(
         "slot.exists",
         f"{slot.path} contains another build of {slot.release}",

@@ -1,11 +1,11 @@
-"""Which slot a node runs. This lies beside its identity, where the daemon's user may write and the code does not lie.
+"""Records which slot a node runs, beside its identity. The daemon's user can write there, so no code is stored there.
 
     active          a link to the slot
     RELEASE.json    the activation record (`core.activation`); only that of the active one counts
     lock            flocked by the one who may write: the supervisor, or a command while none runs
 
-Invariants: a stint is durable before the link names its release, so one rename switches both. Only the last part of
-the link's target is believed, so whoever can write here still runs nothing but what is on the shelf.
+Invariants: a record is durable before the link names its release, so one rename switches both. Only the last part of
+the link's target is trusted, so write access here can only select an installed release.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class ActiveLink:
         self.release_dir = release_dir
 
     def read(self) -> ActivationRecord | None:
-        """Returns None before the first activation. A damaged stint counts as a settled one.
+        """Returns the activation record, or None before the first activation. A damaged record counts as settled.
 
         Raises Corrupt for a link that names no release, PermissionDenied, StorageFailed.
         """
@@ -55,7 +55,7 @@ class ActiveLink:
         return activation if activation.release == release else ActivationRecord(release=release)
 
     def write(self, activation: ActivationRecord) -> None:
-        """Call it inside `claimed`. Raises StorageFailed, NoSpace."""
+        """Stores the record and updates the link. Call it inside `claimed`. Raises StorageFailed, NoSpace."""
         write_private(self._directory / f"{activation.release}.json", to_json(activation))
         scratch = self._directory / ".active.new"
         try:

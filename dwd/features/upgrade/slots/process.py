@@ -1,4 +1,4 @@
-"""One daemon as a child of the supervisor. It first stands by, and touches no data and no port until it is told to go.
+"""Runs a daemon as a child of the supervisor. It starts on standby, and opens no data or ports until `go`.
 
 The supervisor is to the daemon what systemd would be: it listens to READY, STATUS and WATCHDOG (sd_notify(3)).
 `dwd.node.standby` is the child's side.
@@ -33,7 +33,10 @@ def described_end(code: int) -> str:
 
 
 class DaemonProcess:
-    """Call `start` once, and `stop` always. Times are monotonic. `on_news` is called when one of them is set."""
+    """A supervised daemon. Call `start` once, and always call `stop`.
+
+    Times are monotonic. `on_news` is called when the daemon reports READY or STATUS.
+    """
 
     def __init__(self, slot: Slot, clock: Clock, on_news: Callable[[], None]) -> None:
         self.slot = slot
@@ -60,11 +63,14 @@ class DaemonProcess:
 
     @property
     def runs(self) -> bool:
-        """Whether it has neither ended nor been asked to."""
+        """True if the process has not exited and was not asked to stop."""
         return self.exit_code is None and not self._asked_to_end
 
     async def start(self, arguments: Sequence[str], *, watchdog_seconds: float) -> bool:
-        """Returns whether it stands by. If not, it has ended. The caller sets the deadline. Raises OSError."""
+        """Starts the process, and returns True once it is on standby or False if it exits.
+
+        The caller sets the deadline. Raises OSError.
+        """
         loop = asyncio.get_running_loop()
         self._held.enter_context(in_use(self.slot.path))
         variables = variables_for_child() | {"NOTIFY_SOCKET": self._listen(loop)}
@@ -89,7 +95,7 @@ class DaemonProcess:
             await self._process.wait()
 
     async def stop(self, grace_seconds: float) -> bool:
-        """Ends it, by force after `grace_seconds`. Returns whether it ended in time. It may be called again."""
+        """Stops the process, killing it after `grace_seconds`. Returns whether it exited in time. Safe to repeat."""
         if not self._asked_to_end:
             self._asked_to_end = True
             self._signal(signal.SIGTERM)
@@ -114,22 +120,22 @@ class DaemonProcess:
         self._notices.setblocking(False)
         self._notices.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
         self._notices.bind("")
-        loop.add_reader(self._notices, self._hear)
+        loop.add_reader(self._notices, self._receive_notification)
         self._held.callback(loop.remove_reader, self._notices)
         return "@" + bytes(self._notices.getsockname())[1:].decode()
 
-    def _hear(self) -> None:
-        """Anybody may send to an abstract name, so only what the daemon itself sent counts."""
+    def _receive_notification(self) -> None:
+        """Handles one notification. Anyone can send to an abstract socket, so other senders are ignored."""
         try:
             message, extras, _, _ = self._notices.recvmsg(MESSAGE_BYTES_MAX, socket.CMSG_SPACE(_CREDENTIALS.size))
         except BlockingIOError:
             return
         if [_CREDENTIALS.unpack(data)[0] for _, kind, data in extras if kind == socket.SCM_CREDENTIALS] != [self.pid]:
             return
-        said = dict(line.partition("=")[::2] for line in message.decode(errors="replace").splitlines())
+        fields = dict(line.partition("=")[::2] for line in message.decode(errors="replace").splitlines())
         self.heard_at = self._clock.monotonic()
-        self.status = said.get("STATUS", self.status)
-        if "READY" in said and self.ready_at is None:
+        self.status = fields.get("STATUS", self.status)
+        if "READY" in fields and self.ready_at is None:
             self.ready_at = self.heard_at
-        if said.keys() & {"READY", "STATUS"}:
+        if fields.keys() & {"READY", "STATUS"}:
             self._on_news()

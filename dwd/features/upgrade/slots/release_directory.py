@@ -93,8 +93,8 @@ class ReleaseDirectory:
         folder = self.root / "trusted"
         paths = sorted(folder.glob("*.pub"))
         for path in (self.root, folder, *paths) if paths else ():
-            found = path.stat()
-            if found.st_mode & (stat.S_IWGRP | stat.S_IWOTH) or found.st_uid not in {0, os.geteuid()}:
+            info = path.stat()
+            if info.st_mode & (stat.S_IWGRP | stat.S_IWOTH) or info.st_uid not in {0, os.geteuid()}:
                 raise SafetyRefused(
                     "slot.keys_exposed",
                     f"another user can modify {path}, which controls the trusted keys",
@@ -137,11 +137,11 @@ class ReleaseDirectory:
             self.sweep(".old-*")
 
     def _require_no_borrower(self, lender: Slot) -> None:
-        for other in self.releases():
-            origin = self.place(other).origin()
+        for release in self.releases():
+            origin = self.place(release).origin()
             if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
-                hint = f"remove {other} first"
-                raise SafetyRefused("slot.in_use", f"{other} uses the libraries of {lender.release}", hint=hint)
+                hint = f"remove {release} first"
+                raise SafetyRefused("slot.in_use", f"{release} uses the libraries of {lender.release}", hint=hint)
 
     def sweep(self, pattern: str) -> None:
         """Deletes what unfinished changes left. Call it inside `changing`."""

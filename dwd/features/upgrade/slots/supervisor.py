@@ -1,10 +1,10 @@
 """Keeps the daemon of the active slot running, and replaces it when another slot becomes active.
 
-One loop compares what runs with what the link names. An order only changes the link, so it is carried out whoever
-dies afterwards. A new process imports and reads its settings while the old one still serves. A release that cannot
-even do that costs no interruption.
+One loop reconciles the running daemon with the link. A switch only changes the link, so it survives any crash. A new
+process loads its code and settings while the old one still serves. A release that fails to load therefore causes no
+interruption.
 
-Invariant: a daemon is told to go only after the one before it has ended.
+Invariant: a daemon leaves standby only after its predecessor has exited.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 from dwd.runtime.tasks import Tasks
 
 STEADY_SECONDS = 60.0
-"""A daemon that ran so long is started again without a long pause."""
+"""The restart backoff is reset for a daemon that has run this long."""
 _log = structlog.get_logger("dwd.slots")
 
 
@@ -39,11 +39,11 @@ class Timeouts:
     ready_seconds: float
     """How long a new release may take to load, and then to become ready."""
     probation_seconds: float
-    """How long it must then serve in one piece."""
+    """How long the release must then serve without interruption."""
     stop_seconds: float
     """How long a daemon may drain before it is killed."""
     watchdog_seconds: float = 0.0
-    """How long a ready daemon may stay silent. With 0 nobody watches."""
+    """How long a ready daemon may go without a heartbeat. 0 disables the watchdog."""
 
 
 class Supervisor:
@@ -58,7 +58,9 @@ class Supervisor:
         clock: Clock,
         tell: Callable[[str], None],
     ) -> None:
-        """`stint` is what the claimed `link` says. `arguments` are for a slot's Python, and `tell` gets a status."""
+        """`activation` is read from the claimed `link`. `arguments` go to a slot's Python, and `tell` receives status
+        text.
+        """
         self._release_dir = release_dir
         self._link = link
         self._activation = self._written = activation
@@ -89,7 +91,7 @@ class Supervisor:
         )
 
     def switch(self, release: Release) -> None:
-        """Returns once the link is durable. Raises NotFound, StorageFailed, NoSpace."""
+        """Activates the release, and returns once the link is durable. Raises NotFound, StorageFailed, NoSpace."""
         self._release_dir.slot(release)
         activation = stints.ordered(self._activation, str(release), self._clock.unix_ms())
         if activation != self._written:
@@ -99,18 +101,18 @@ class Supervisor:
         self._news.set()
 
     async def run(self) -> None:
-        """Runs until it is cancelled, and then stops the daemon in good order."""
-        async with Tasks("supervisor", _watch_failed) as watchers:
+        """Runs until it is cancelled, and then stops the daemon gracefully."""
+        async with Tasks("supervisor", _log_watch_failure) as watchers:
             try:
                 while True:
                     self._news.clear()
                     if (wake_at := await self._step(watchers)) is not None:
-                        await self._rest(wake_at)
+                        await self._sleep_until(wake_at)
             finally:
                 await self._stop_daemon(self._patience.stop_seconds)
 
     async def _step(self, watchers: Tasks) -> float | None:
-        """Does one thing. Returns until when nothing is to be done without news, or None to be called at once."""
+        """Performs one reconciliation step. Returns when to wake up next, or None to continue at once."""
         daemon = self._daemon
         if daemon is None or daemon.slot.release != self._active:
             if self._clock.monotonic() < self._start_at:
@@ -122,16 +124,16 @@ class Supervisor:
             await self._count_crash(daemon, described_end(daemon.exit_code))
             return None
         if daemon.ready_at is None:
-            return self._judge_start(daemon)
-        return await self._judge_service(daemon, daemon.ready_at)
+            return self._check_readiness(daemon)
+        return await self._check_health(daemon, daemon.ready_at)
 
-    async def _rest(self, until: float) -> None:
+    async def _sleep_until(self, until: float) -> None:
         with suppress(TimeoutError):
             async with asyncio.timeout(None if until == math.inf else until - self._clock.monotonic()):
                 await self._news.wait()
 
     async def _replace(self) -> DaemonProcess | None:
-        """Returns the new daemon. There is none where it could not load, or where another order came meanwhile."""
+        """Replaces the daemon and returns the new one, or None if it failed to load or another switch arrived."""
         release = self._active
         self._tell(f"starting {release}")
         successor = DaemonProcess(self._release_dir.place(release), self._clock, self._news.set)
@@ -153,7 +155,7 @@ class Supervisor:
                 await successor.stop(0)
 
     async def _load(self, successor: DaemonProcess) -> str:
-        """Returns why it does not stand by, or nothing."""
+        """Starts the process on standby. Returns why that failed, or an empty string."""
         arguments, patience = self._arguments(successor.slot), self._patience
         try:
             async with asyncio.timeout(patience.ready_seconds):
@@ -185,8 +187,8 @@ class Supervisor:
         self._tell(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
         self._note(stints.crashed(self._activation, how))
 
-    def _judge_start(self, daemon: DaemonProcess) -> float | None:
-        """Only a new release has a deadline. One that was ready before waits for its cluster, which may be away."""
+    def _check_readiness(self, daemon: DaemonProcess) -> float | None:
+        """Enforces a new release's readiness deadline. One that was ready before may wait for its cluster forever."""
         if self._activation.standing is not ActivationStatus.PROBATION or self._activation.was_ready:
             return math.inf
         if self._clock.monotonic() < (due := daemon.began_at + self._patience.ready_seconds):
@@ -194,7 +196,7 @@ class Supervisor:
         self._note(stints.given_up(self._activation, f"was not ready within {self._patience.ready_seconds:g} s"))
         return None
 
-    async def _judge_service(self, daemon: DaemonProcess, ready_at: float) -> float | None:
+    async def _check_health(self, daemon: DaemonProcess, ready_at: float) -> float | None:
         now, patience = self._clock.monotonic(), self._patience
         silent_at = daemon.heard_at + patience.watchdog_seconds if patience.watchdog_seconds else math.inf
         if now >= silent_at:
@@ -214,7 +216,9 @@ class Supervisor:
         self._daemon = None
 
     def _note(self, activation: ActivationRecord) -> None:
-        """Takes over a verdict, even one that cannot be written: a full disk may be why the daemon crashes."""
+        """Applies and stores the record. A write failure is only logged, because a full disk may be causing the
+        crashes.
+        """
         if activation == self._activation:
             return
         if activation.release != self._activation.release:
@@ -234,5 +238,5 @@ class Supervisor:
         self._activation = activation
 
 
-def _watch_failed(task: str, error: BaseException) -> None:
+def _log_watch_failure(task: str, error: BaseException) -> None:
     _log.error("cannot monitor the daemon", task=task, exc_info=error)

@@ -19,16 +19,16 @@ class SlotSwitcher:
         self._channels = channels
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> None:
-        """Any order will do."""
+        """Returns None, because supervisors can switch nodes in any order."""
 
     async def look(self, node: NodeRow) -> Installation:
-        return await self._supervisor(node).look()
+        return await self._create_client(node).look()
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
-        return await self._supervisor(node).examine(release)
+        return await self._create_client(node).examine(release)
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = unconditionally) -> None:
-        await self._supervisor(node).switch(release, confirm)
+        await self._create_client(node).switch(release, confirm)
 
-    def _supervisor(self, node: NodeRow) -> SupervisorClient:
+    def _create_client(self, node: NodeRow) -> SupervisorClient:
         return SupervisorClient(self._channels, node.node, node.addresses.grpc)

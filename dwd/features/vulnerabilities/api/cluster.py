@@ -1,4 +1,4 @@
-"""Gathers what all nodes run, and what their scans found. A node that does not answer is named, and is unknown."""
+"""Collects the components and scan results of all nodes. An unreachable node is reported as unknown."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesAsyncStub
 
 ASK_SECONDS = 15.0
-"""For all nodes together. Each reads its packages when it is first asked."""
+"""The timeout for all nodes together. Each node lists its packages on the first request."""
 NODES_AT_ONCE = 64
 
 
 @frozen
 class Inventory:
-    """The places of the components are the names of nodes. Each gap names a node that did not tell."""
+    """The cluster's components, with node names as their `places`. `gaps` lists the nodes that did not report."""
 
     components: tuple[Component, ...]
     gaps: tuple[str, ...]
@@ -46,7 +46,7 @@ class _Evidence:
 
 
 class ClusterScans:
-    """`others` returns the names of the other nodes. No call raises because of one of them."""
+    """Queries all nodes, without raising if one fails. `others` returns the names of the other nodes."""
 
     def __init__(
         self, own: LocalScan, *, others: Callable[[], Mapping[NodeId, str]], channels: Channels, clock: Clock
@@ -55,16 +55,16 @@ class ClusterScans:
         self._others, self._channels, self._clock = others, channels, clock
 
     async def inventory(self) -> Inventory:
-        alike: dict[bytes, list[str]] = defaultdict(list)  # most nodes say the same, and it is kept once
+        nodes_by_reply: dict[bytes, list[str]] = defaultdict(list)  # most nodes say the same, and it is kept once
 
         async def ask(stub: AdvisoriesAsyncStub, name: str, seconds: float) -> None:
             reply = await call(stub.GetInventory, pb.GetInventoryRequest(local=True), seconds=seconds, mutation=False)
-            alike[reply.SerializeToString()].append(name)
+            nodes_by_reply[reply.SerializeToString()].append(name)
 
         silent = await self._ask_others(ask)
-        mine = [replace(one, places=(self.own.node,)) for one in await self.own.components()]
+        local = [replace(component, places=(self.own.node,)) for component in await self.own.components()]
         gaps = tuple(f"{name} did not report its components: {silent[name]}" for name in sorted(silent, key=natural))
-        return Inventory(components=await asyncio.to_thread(_joined, mine, alike), gaps=gaps)
+        return Inventory(components=await asyncio.to_thread(_merge_inventories, local, nodes_by_reply), gaps=gaps)
 
     async def last_scans(self) -> tuple[NodeScan, ...]:
         scans = [self.own.last_scan()]
@@ -75,7 +75,7 @@ class ClusterScans:
 
         silent = await self._ask_others(ask)
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
-        return tuple(sorted(scans, key=lambda one: natural(one.node)))
+        return tuple(sorted(scans, key=lambda scan: natural(scan.node)))
 
     async def evidence(self) -> dict[str, bytes]:
         """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
@@ -90,7 +90,7 @@ class ClusterScans:
         """Returns the names of the nodes that gave no answer, and why."""
         others, silent, deadline = self._others(), {}, self._clock.monotonic() + ASK_SECONDS
 
-        async def one(node: NodeId) -> None:
+        async def ask_node(node: NodeId) -> None:
             try:
                 seconds = max(0.001, deadline - self._clock.monotonic())
                 await ask(AdvisoriesStub(self._channels.to(node)), others[node], seconds)
@@ -99,11 +99,17 @@ class ClusterScans:
             except DwError:
                 silent[others[node]] = "the node is unreachable"
 
-        await for_each_concurrent(others, one, at_once=min(NODES_AT_ONCE, len(others)))
+        await for_each_concurrent(others, ask_node, at_once=min(NODES_AT_ONCE, len(others)))
         return silent
 
 
-def _joined(mine: list[Component], alike: Mapping[bytes, list[str]]) -> tuple[Component, ...]:
-    reply = ((one, names) for said, names in alike.items() for one in pb.Inventory.FromString(said).components)
-    found = merged([*mine, *(replace(component_of(one), places=tuple(names)) for one, names in reply)])
-    return tuple(replace(one, places=tuple(sorted(one.places, key=natural))) for one in found)
+def _merge_inventories(local: list[Component], nodes_by_reply: Mapping[bytes, list[str]]) -> tuple[Component, ...]:
+    reply = (
+        (component, names)
+        for encoded, names in nodes_by_reply.items()
+        for component in pb.Inventory.FromString(encoded).components
+    )
+    components = merged(
+        [*local, *(replace(component_of(component), places=tuple(names)) for component, names in reply)]
+    )
+    return tuple(replace(component, places=tuple(sorted(component.places, key=natural))) for component in components)

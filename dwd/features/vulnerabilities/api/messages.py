@@ -42,39 +42,43 @@ def scans_message(scans: Iterable[NodeScan]) -> pb.ListScansReply:
             doubts=scan.doubts,
             notes=scan.notes,
         )
-        for one in scan.findings:
-            nodes[replace(one, is_new=False, component=replace(one.component, places=(), needs=()))].append(scan.node)
-    for one in sorted(nodes, key=worst_first):
+        for finding in scan.findings:
+            nodes[replace(finding, is_new=False, component=replace(finding.component, places=(), needs=()))].append(
+                scan.node
+            )
+    for finding in sorted(nodes, key=worst_first):
         reply.findings.add(
-            id=one.id,
-            aliases=one.aliases,
-            component=component_message(replace(one.component, places=tuple(nodes[one]))),
-            summary=one.summary,
-            severity=one.severity,
-            score=one.rating and one.rating.score,
-            vector=one.rating.vector if one.rating else "",
-            fixed_in=one.fixed_in,
-            ignored=one.ignored,
-            fails=one.fails,
+            id=finding.id,
+            aliases=finding.aliases,
+            component=component_message(replace(finding.component, places=tuple(nodes[finding]))),
+            summary=finding.summary,
+            severity=finding.severity,
+            score=finding.rating and finding.rating.score,
+            vector=finding.rating.vector if finding.rating else "",
+            fixed_in=finding.fixed_in,
+            ignored=finding.ignored,
+            fails=finding.fails,
         )
     return reply
 
 
 def scans_of(reply: pb.ListScansReply) -> Iterator[NodeScan]:
-    for sent in reply.scans:
+    for scan in reply.scans:
         yield NodeScan(
-            node=sent.node,
-            verdict=ScanOutcome(sent.verdict) if sent.verdict in set(ScanOutcome) else ScanOutcome.UNKNOWN,
-            is_configured=sent.configured,
-            scanned_unix_ms=sent.scanned_unix_ms,
-            findings=tuple(_finding(one) for one in reply.findings if sent.node in one.component.places),
-            sources=tuple(sent.sources),
-            doubts=tuple(sent.doubts),
-            notes=tuple(sent.notes),
+            node=scan.node,
+            verdict=ScanOutcome(scan.verdict) if scan.verdict in set(ScanOutcome) else ScanOutcome.UNKNOWN,
+            is_configured=scan.configured,
+            scanned_unix_ms=scan.scanned_unix_ms,
+            findings=tuple(
+                _decode_finding(finding) for finding in reply.findings if scan.node in finding.component.places
+            ),
+            sources=tuple(scan.sources),
+            doubts=tuple(scan.doubts),
+            notes=tuple(scan.notes),
         )
 
 
-def _finding(sent: pb.ScanFinding) -> Vulnerability:
+def _decode_finding(sent: pb.ScanFinding) -> Vulnerability:
     score, rated = sent.score if sent.HasField("score") else None, sent.severity in set(Severity)
     return Vulnerability(
         id=sent.id,

@@ -1,4 +1,4 @@
-"""The Advisories service: messages in, messages out."""
+"""Implements the admin service "Advisories"."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class AdvisoriesServicer(advisories_pb2_grpc.AdvisoriesServicer):
-    """One a node."""
-
     def __init__(self, scans: ClusterScans) -> None:
         self._scans = scans
 
     async def GetInventory(self, request: pb.GetInventoryRequest, context: Context) -> pb.Inventory:
         scans = self._scans
-        found = (
+        inventory = (
             Inventory(components=await scans.own.components(), gaps=()) if request.local else await scans.inventory()
         )
-        components = await asyncio.to_thread(lambda: [component_message(one) for one in found.components])
-        return pb.Inventory(components=components, gaps=found.gaps)
+        components = await asyncio.to_thread(
+            lambda: [component_message(component) for component in inventory.components]
+        )
+        return pb.Inventory(components=components, gaps=inventory.gaps)
 
     async def ListScans(self, request: pb.ListScansRequest, context: Context) -> pb.ListScansReply:
         scans = (self._scans.own.last_scan(),) if request.local else await self._scans.last_scans()

@@ -26,7 +26,7 @@ from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Comp
 MAGIC = b"dwd advisories 1\n"
 LINE_BYTES_MAX = MIB
 KEPT_BYTES_MAX = 16 * MIB
-"""Of the advisories about the components of one scan."""
+"""The maximum total size of the advisories that match one scan's components."""
 
 
 @frozen
@@ -42,7 +42,7 @@ class Head:
 
 
 def public_key(text: str) -> Ed25519PublicKey:
-    """Raises InvalidArgument advisories.bad_key."""
+    """Parses a hexadecimal public key. Raises InvalidArgument advisories.bad_key."""
     try:
         return Ed25519PublicKey.from_public_bytes(bytes.fromhex(text))
     except ValueError:
@@ -54,7 +54,7 @@ def encode(
     advisories: Sequence[Advisory], *, as_of_unix_ms: int, products: Iterable[str], sign: Callable[[bytes], bytes]
 ) -> bytes:
     """Returns the whole file. The same advisories always give the same bytes."""
-    body = b"".join(sorted(b"%s\t%s\n" % (one.subject.encode(), to_json(one)) for one in advisories))
+    body = b"".join(sorted(b"%s\t%s\n" % (advisory.subject.encode(), to_json(advisory)) for advisory in advisories))
     digest = hashlib.sha256(body).hexdigest()
     head = Head(
         as_of_unix_ms=as_of_unix_ms,
@@ -70,14 +70,14 @@ def encode(
 def consult(
     lines: Iterator[bytes], key: Ed25519PublicKey, components: Sequence[Component], *, now_unix_ms: int, days_max: int
 ) -> AdvisorySet:
-    """Returns what the database says about the components. A stale one still tells what it knows. Raises Corrupt."""
+    """Returns the components' advisories. A stale database marks the result as incomplete. Raises Corrupt."""
     head = _head(lines, key)
-    subjects, digest, kept, size = {one.subject.encode() for one in components}, hashlib.sha256(), [], 0
+    subjects, digest, matching, size = {component.subject.encode() for component in components}, hashlib.sha256(), [], 0
     for line in lines:
         digest.update(line)
         subject, _, advisory = line.partition(b"\t")
         if subject in subjects:
-            kept.append(advisory)
+            matching.append(advisory)
             if (size := size + len(line)) > KEPT_BYTES_MAX:
                 raise Corrupt("advisories.corrupt", "its entries for these components exceed the size limit")
     if digest.hexdigest() != head.sha256:
@@ -89,13 +89,15 @@ def consult(
         doubts.append(f"the database is stale: it is {age} old, and the limit is {counted(days_max, 'day')}")
     if is_future := days < -1:
         doubts.append("the database timestamp is in the future; a clock is wrong")
-    if lacking := sorted({one.name for one in components if one.cpe and one.cpe not in head.products}):
+    if lacking := sorted(
+        {component.name for component in components if component.cpe and component.cpe not in head.products}
+    ):
         doubts.append(f"the database was built without NVD, so it does not cover {first_few(lacking, 10)}")
-    if head.by_cpe_only and any(one.cpe in head.products for one in components):
+    if head.by_cpe_only and any(component.cpe in head.products for component in components):
         doubts.append("the database lacks CVEs that have no CPE; rebuild it with this release")
     total = counted(head.count, "advisory", "advisories", commas=True)
     return AdvisorySet(
-        advisories=tuple(from_json(Advisory, one) for one in kept),
+        advisories=tuple(from_json(Advisory, encoded) for encoded in matching),
         sources=(f"a database of {total} as of {format_time(head.as_of_unix_ms)}, {age} old",),
         doubts=tuple(doubts),
         database_unix_ms=0 if is_future else head.as_of_unix_ms,

@@ -1,4 +1,4 @@
-"""Reads the findings that somebody has decided to live with for a while.
+"""Parses the file of findings that are temporarily ignored.
 
 [[ignore]]
 id = "CVE-2026-1234"          # or any of its aliases
@@ -21,7 +21,7 @@ from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
 from dwd.features.vulnerabilities.core.values import Vulnerability
 
 DAYS_MAX = 366
-"""No decision holds longer, so that somebody looks at it again."""
+"""The longest that a finding can be ignored before it must be reviewed again."""
 
 
 class Ignore(ExternalModel):
@@ -44,19 +44,19 @@ class _File(ExternalModel):
 
 
 def read_ignores(text: str, name: str, today: date) -> tuple[Ignore, ...]:
-    """Raises InvalidArgument advisories.bad_ignore."""
+    """Parses an ignore file. Raises InvalidArgument advisories.bad_ignore."""
     try:
-        found = read(_File, parse_toml(text), name).ignore
+        ignores = read(_File, parse_toml(text), name).ignore
     except ValueError as error:
-        raise _refused(f"{name} is not valid TOML: {error}") from None
+        raise _make_ignore_error(f"{name} is not valid TOML: {error}") from None
     except Corrupt as error:
-        raise _refused(error.message) from None
-    for one in found:
-        if (one.until - today).days > DAYS_MAX:
-            raise _refused(f"{name} ignores {one.id} for more than a year")
-    return found
+        raise _make_ignore_error(error.message) from None
+    for ignore in ignores:
+        if (ignore.until - today).days > DAYS_MAX:
+            raise _make_ignore_error(f"{name} ignores {ignore.id} for more than a year")
+    return ignores
 
 
-def _refused(message: str) -> InvalidArgument:
+def _make_ignore_error(message: str) -> InvalidArgument:
     hint = "give each [[ignore]] an id, a reason and an expiry date within a year, such as until = 2027-03-31"
     return InvalidArgument("advisories.bad_ignore", message, hint=hint)

@@ -14,26 +14,30 @@ _INCLUDING = ("-r", "-e", "--requirement", "--editable")
 
 
 def pins(text: str, name: str) -> list[Component]:
-    """Returns the packages for every platform. Raises InvalidArgument, because a line passed over would look clean."""
-    found = []
+    """Returns the pinned packages of all platforms. Raises InvalidArgument for an unpinned line, which would look clean
+    if skipped.
+    """
+    components = []
     for number, line in enumerate(text.splitlines(), start=1):
         line = line.partition("#")[0].partition(" --hash")[0].rstrip(" \\").strip()  # noqa: PLW2901
         if not line or (line.startswith("-") and not line.startswith(_INCLUDING)):
             continue
-        if (pin := _pin(line)) is None:
+        if (pin := _parse_pin(line)) is None:
             raise InvalidArgument(
                 "advisories.not_pinned", f"line {number} of {name} does not pin a version", hint=_HINT
             )
-        found.append(Component(name=pin[0], version=pin[1], places=(f"{name}:{number}",)))
-    if not found:
+        components.append(Component(name=pin[0], version=pin[1], places=(f"{name}:{number}",)))
+    if not components:
         raise InvalidArgument("advisories.not_pinned", f"{name} lists no packages", hint=_HINT)
-    return found
+    return components
 
 
-def _pin(line: str) -> tuple[str, str] | None:
+def _parse_pin(line: str) -> tuple[str, str] | None:
     try:
         requirement = Requirement(line)
     except InvalidRequirement:
         return None
-    exact = [one.version for one in requirement.specifier if one.operator in {"==", "==="} and "*" not in one.version]
+    exact = [
+        spec.version for spec in requirement.specifier if spec.operator in {"==", "==="} and "*" not in spec.version
+    ]
     return (canonicalize_name(requirement.name), normal(exact[0])) if exact else None

@@ -29,7 +29,7 @@ from dwd.features.vulnerabilities.core.values import (
 from dwd.features.vulnerabilities.core.versions import affects, fix_for, ordered
 
 _PREFERRED = ("CVE-", "GHSA-")
-"""A vulnerability takes the first of these kinds of name that it has as its id."""
+"""The prefixes of names to use as a vulnerability's id, in order of preference."""
 _OPAQUE = frozenset({"grpcio", "pillow", "pyeclib"})
 """These packages carry native libraries that the inventory does not list."""
 
@@ -48,63 +48,68 @@ def evaluate(
     before: Scan | None = None,
 ) -> Scan:
     """Returns the scan of the components. `before` is the previous scan of the same target."""
-    unordered = (one for one in components if ordered(one.version, one.subject) is None)
+    unordered = (component for component in components if ordered(component.version, component.subject) is None)
     doubts = (*knowledge.doubts, *(f"the version of {one} cannot be compared" for one in unordered))
     newest = max(knowledge.database_unix_ms, before.newest_database_unix_ms if before else 0)
     if 0 < knowledge.database_unix_ms < newest:
         doubts += (f"the database is older than the one used by an earlier scan ({format_time(newest)})",)
-    found, earlier, today = (
-        list(_findings(components, knowledge)),
+    matches, earlier, today = (
+        list(_match_advisories(components, knowledge)),
         before.findings if before else (),
         day_of(now_unix_ms),
     )
     if doubts:
-        present = {(one.subject, one.version): one for one in components}
-        for one in earlier:
-            if not _among(one, found) and (still := present.get((one.component.subject, one.component.version))):
-                found.append(replace(one, component=still))
-    holding = [one for one in ignores if one.until >= today]
+        present = {(component.subject, component.version): component for component in components}
+        for previous in earlier:
+            if not _is_among(previous, matches) and (
+                still := present.get((previous.component.subject, previous.component.version))
+            ):
+                matches.append(replace(previous, component=still))
+    active_ignores = [ignore for ignore in ignores if ignore.until >= today]
     findings = [
-        replace(_weighed(one, fail_on, holding), is_new=before is not None and not _among(one, earlier))
-        for one in found
+        replace(
+            _apply_policy(finding, fail_on, active_ignores),
+            is_new=before is not None and not _is_among(finding, earlier),
+        )
+        for finding in matches
     ]
     findings.sort(key=worst_first)
     verdict = ScanOutcome.UNKNOWN if doubts else ScanOutcome.TOLERATED if findings else ScanOutcome.CLEAN
     return Scan(
         scanned_unix_ms=now_unix_ms,
-        verdict=ScanOutcome.VULNERABLE if any(one.fails for one in findings) else verdict,
+        verdict=ScanOutcome.VULNERABLE if any(finding.fails for finding in findings) else verdict,
         fail_on=fail_on,
         components=tuple(components),
         findings=tuple(findings),
-        gone=() if doubts else tuple(one for one in earlier if not _among(one, findings)),
+        gone=() if doubts else tuple(finding for finding in earlier if not _is_among(finding, findings)),
         sources=knowledge.sources,
         doubts=doubts,
-        notes=(*_about_ignores(ignores, findings, today, is_complete=not doubts), *_about_unlisted(components)),
+        notes=(*_describe_ignores(ignores, findings, today, is_complete=not doubts), *_describe_unlisted(components)),
         newest_database_unix_ms=newest,
     )
 
 
-def _findings(components: Iterable[Component], knowledge: AdvisorySet) -> Iterator[Vulnerability]:
-    about: dict[str, list[Advisory]] = defaultdict(list)
+def _match_advisories(components: Iterable[Component], knowledge: AdvisorySet) -> Iterator[Vulnerability]:
+    by_subject: dict[str, list[Advisory]] = defaultdict(list)
     for advisory in knowledge.advisories:
-        about[advisory.subject].append(advisory)
+        by_subject[advisory.subject].append(advisory)
     for component in components:
         if (version := ordered(component.version, component.subject)) is None:
             continue
-        for names, alike in _by_aliases(about[component.subject]):
-            if hits := [one for one in alike if affects(one, version)]:
+        for names, related in _group_by_aliases(by_subject[component.subject]):
+            if hits := [entry for entry in related if affects(entry, version)]:
                 first, *aliases = sorted(names, key=lambda name: ([not name.startswith(p) for p in _PREFERRED], name))
                 yield Vulnerability(
                     id=first,
                     aliases=tuple(aliases),
                     component=component,
-                    summary=min((one.summary for one in hits if one.summary), key=len, default=""),
-                    rating=worst(one.rating for one in alike),
+                    summary=min((entry.summary for entry in hits if entry.summary), key=len, default=""),
+                    rating=worst(entry.rating for entry in related),
                     fixed_in=fix_for(version, hits),
                 )
 
 
-def _by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], list[Advisory]]]:
+def _group_by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], list[Advisory]]]:
     """Groups the advisories that share a name, also by way of a third one."""
     groups: list[tuple[set[str], list[Advisory]]] = []
     for advisory in advisories:
@@ -118,28 +123,33 @@ def _by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], list[Adv
     return groups
 
 
-def _among(finding: Vulnerability, others: Iterable[Vulnerability]) -> bool:
+def _is_among(finding: Vulnerability, others: Iterable[Vulnerability]) -> bool:
     """Returns whether `others` has the vulnerability. An update that keeps it has neither added nor removed it."""
     names, subject = {finding.id, *finding.aliases}, finding.component.subject
-    return any(one.component.subject == subject and not names.isdisjoint((one.id, *one.aliases)) for one in others)
+    return any(
+        candidate.component.subject == subject and not names.isdisjoint((candidate.id, *candidate.aliases))
+        for candidate in others
+    )
 
 
-def _weighed(finding: Vulnerability, fail_on: Severity, ignores: Iterable[Ignore]) -> Vulnerability:
-    ignored = next((f"until {one.until}: {sanitized(one.reason)}" for one in ignores if one.covers(finding)), "")
+def _apply_policy(finding: Vulnerability, fail_on: Severity, ignores: Iterable[Ignore]) -> Vulnerability:
+    ignored = next(
+        (f"until {ignore.until}: {sanitized(ignore.reason)}" for ignore in ignores if ignore.covers(finding)), ""
+    )
     return replace(finding, ignored=ignored, fails=not ignored and finding.reaches(fail_on))
 
 
-def _about_unlisted(components: Iterable[Component]) -> Iterator[str]:
-    if carriers := sorted(_OPAQUE.intersection(one.name for one in components)):
+def _describe_unlisted(components: Iterable[Component]) -> Iterator[str]:
+    if carriers := sorted(_OPAQUE.intersection(component.name for component in components)):
         yield f"the native libraries inside {', '.join(carriers)} were not checked, only the packages themselves"
 
 
-def _about_ignores(
+def _describe_ignores(
     ignores: Iterable[Ignore], findings: Sequence[Vulnerability], today: date, *, is_complete: bool
 ) -> Iterator[str]:
-    for one in ignores:
-        if not any(map(one.covers, findings)):
+    for ignore in ignores:
+        if not any(map(ignore.covers, findings)):
             if is_complete:
-                yield f"{one.id} is ignored, but was not found"
-        elif one.until < today:
-            yield f"the ignore entry for {one.id} expired after {one.until}, so the finding counts again"
+                yield f"{ignore.id} is ignored, but was not found"
+        elif ignore.until < today:
+            yield f"the ignore entry for {ignore.id} expired after {ignore.until}, so the finding counts again"

@@ -81,20 +81,20 @@ class Cve(ExternalModel):
     configurations: tuple[_Configuration, ...] = ()
 
     def rating(self) -> Rating | None:
-        return rating_of(one.vector.text for kind in self.metrics.values() for one in kind if one.vector)
+        return rating_of(metric.vector.text for kind in self.metrics.values() for metric in kind if metric.vector)
 
     def advisory(self, product: str) -> Advisory | None:
-        """Returns what it says of the releases of one product. A CVE that was rejected says nothing."""
+        """Returns the advisory for one product, or None if the CVE was rejected or does not affect it."""
         spans, versions = [], []
-        for match, version in self._matches(product):
+        for match, version in self._find_matches(product):
             if version == "*":
                 bounds = {name: sanitized(getattr(match, name)) for name in ("first", "after", "last", "fixed")}
                 spans.append(VersionRange(**bounds))
             elif version != "-":
                 versions.append(sanitized(version))
-        summary = self._description()
+        summary = self._get_description()
         if not (spans or versions):
-            stated = self._stated_spans(product_of(product))
+            stated = self._find_stated_ranges(product_of(product))
             spans, summary = ([VersionRange()], VERSIONS_UNKNOWN + summary) if stated is None else (stated, summary)
         if self.status == "Rejected" or not (spans or versions):
             return None
@@ -107,30 +107,32 @@ class Cve(ExternalModel):
             versions=tuple(dict.fromkeys(versions)),
         )
 
-    def _description(self) -> str:
-        return next((one.value for one in self.descriptions if one.lang == "en"), "")
+    def _get_description(self) -> str:
+        return next((description.value for description in self.descriptions if description.lang == "en"), "")
 
-    def _stated_spans(self, product: Product) -> list[VersionRange] | None:
-        """Goes by the authors of the CVE. Returns None where it may concern the product, in unknown versions."""
-        named = [one for statement in self.affected for one in statement.entries if one.name]
-        own = [one.spans() for one in named if product.is_called(one.name) and one.vendor.lower() not in _NAMESAKES]
-        spans = [span for some in own for span in some or ()]
+    def _find_stated_ranges(self, product: Product) -> list[VersionRange] | None:
+        """Returns the ranges stated by the CVE's authors, or None if unknown versions may be affected."""
+        named = [entry for statement in self.affected for entry in statement.entries if entry.name]
+        own = [
+            entry.spans() for entry in named if product.is_called(entry.name) and entry.vendor.lower() not in _NAMESAKES
+        ]
+        spans = [span for entry_spans in own for span in entry_spans or ()]
         if self.configurations:  # NVD has analysed it and names other products, so only definite versions count
             return spans
         if own:
             return None if None in own else spans
         if named:  # the versions of a distribution's package are not those of the library
-            has_other_upstream = any(one.versions and not (one.vendor or one.product) for one in named)
-            packaged = (one for one in named if product.is_called(one.package) and one.package != one.name)
-            concerns = not has_other_upstream and any(one.spans() != () for one in packaged)
+            has_other_upstream = any(entry.versions and not (entry.vendor or entry.product) for entry in named)
+            packaged = (entry for entry in named if product.is_called(entry.package) and entry.package != entry.name)
+            concerns = not has_other_upstream and any(entry.spans() != () for entry in packaged)
         else:
-            concerns = bool(self.cna and self.cna == product.cna) or product.is_named_in(self._description())
+            concerns = bool(self.cna and self.cna == product.cna) or product.is_named_in(self._get_description())
         return None if concerns else []
 
-    def _matches(self, product: str) -> Iterator[tuple[_Match, str]]:
-        """Leaves out alphas and betas, and namesakes that are made for other software, such as an editor's plug-in."""
+    def _find_matches(self, product: str) -> Iterator[tuple[_Match, str]]:
+        """Yields the product's CPE matches, except prereleases and same-named plug-ins for other software."""
         prefix = f"cpe:2.3:a:{product}:"
-        for match in (match for one in self.configurations for node in one.nodes for match in node.matches):
+        for match in (match for config in self.configurations for node in config.nodes for match in node.matches):
             version, update, _, _, _, target, *_ = [*match.criteria.removeprefix(prefix).split(":"), *"*" * 5]
             if match.vulnerable and match.criteria.startswith(prefix) and {update, target} <= _ANY:
                 yield match, version
@@ -175,24 +177,24 @@ class _Versions(ExternalModel):
 
     def ranges(self) -> Iterator[_Range]:
         """Raises ValueError for versions that cannot be ordered."""
-        start, end = self._bounds()
+        start, end = self._parse_bounds()
         if start >= end:
             raise ValueError("the range is empty")
-        changes = sorted((min(max(_bound(one.at), start), end), one.status) for one in self.changes)
+        changes = sorted((min(max(_parse_bound(change.at), start), end), change.status) for change in self.changes)
         for (low, status), (high, _) in pairwise([(start, self.status), *changes, (end, "")]):
             if low < high:
                 yield low, high, status
 
-    def _bounds(self) -> tuple[_Bound, _Bound]:
+    def _parse_bounds(self) -> tuple[_Bound, _Bound]:
         first, limit, inclusive = self.version, self.less_than or self.at_most, not self.less_than
-        if found := _COMPARISON.fullmatch(first):
-            first, limit, inclusive = found[1] or "", found[3], bool(found[2])
+        if match := _COMPARISON.fullmatch(first):
+            first, limit, inclusive = match[1] or "", match[3], bool(match[2])
         if not limit:
-            return _bound(first), _bound(first, is_after=True)
-        start = _LOWEST if first in _NO_START or first == self.less_than else _bound(first)
+            return _parse_bound(first), _parse_bound(first, is_after=True)
+        start = _LOWEST if first in _NO_START or first == self.less_than else _parse_bound(first)
         if series := _SERIES.fullmatch(limit):
-            return start, _bound(f"{series[1]}{int(series[2]) + 1}")
-        return start, _HIGHEST if limit == "*" else _bound(limit, is_after=inclusive)
+            return start, _parse_bound(f"{series[1]}{int(series[2]) + 1}")
+        return start, _HIGHEST if limit == "*" else _parse_bound(limit, is_after=inclusive)
 
 
 class Affected(ExternalModel):
@@ -210,32 +212,32 @@ class Affected(ExternalModel):
 
     @property
     def name(self) -> str:
-        """Is empty where the record names the product only in its description."""
-        return next((one for one in (self.product, self.package) if one.lower() not in {"", "n/a", "unknown"}), "")
+        """The product's name, or empty if only the description mentions it."""
+        return next((name for name in (self.product, self.package) if name.lower() not in {"", "n/a", "unknown"}), "")
 
     def spans(self) -> tuple[VersionRange, ...] | None:
-        """Returns None where the record does not tell which releases are affected."""
+        """Returns the affected version ranges, or None if the record does not specify them."""
         try:
-            ranges = [found for one in self.versions if one.kind != "git" for found in one.ranges()]
+            ranges = [bounds for entry in self.versions if entry.kind != "git" for bounds in entry.ranges()]
         except ValueError:
             return None
         affected = [(start, end) for start, end, status in ranges if status != _UNAFFECTED]
-        if not affected and any(one.status != _UNAFFECTED for one in self.versions):
+        if not affected and any(entry.status != _UNAFFECTED for entry in self.versions):
             return None  # it names only commits
         if self.default == "affected" or (self.default != _UNAFFECTED and not affected):
             if not ranges:
                 return None
-            affected += _gaps(ranges)
-        return tuple(_span(start, end) for start, end in affected)
+            affected += _find_gaps(ranges)
+        return tuple(_make_range(start, end) for start, end in affected)
 
 
-def _bound(text: str, *, is_after: bool = False) -> _Bound:
+def _parse_bound(text: str, *, is_after: bool = False) -> _Bound:
     if (version := ordered(text, CPE)) is None:
         raise ValueError("the version cannot be ordered")
     return _Bound(version=version, is_after=is_after, text=sanitized(text))
 
 
-def _gaps(ranges: Iterable[_Range]) -> Iterator[tuple[_Bound, _Bound]]:
+def _find_gaps(ranges: Iterable[_Range]) -> Iterator[tuple[_Bound, _Bound]]:
     reached = _LOWEST
     for start, end, _ in (*sorted(ranges), (_HIGHEST, _HIGHEST, "")):
         if reached < start:
@@ -243,7 +245,7 @@ def _gaps(ranges: Iterable[_Range]) -> Iterator[tuple[_Bound, _Bound]]:
         reached = max(reached, end)
 
 
-def _span(start: _Bound, end: _Bound) -> VersionRange:
+def _make_range(start: _Bound, end: _Bound) -> VersionRange:
     return VersionRange(
         **{"after" if start.is_after else "first": start.text, "last" if end.is_after else "fixed": end.text}
     )

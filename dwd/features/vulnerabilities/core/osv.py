@@ -17,7 +17,7 @@ from dwd.features.vulnerabilities.core.ratings import rating_of
 from dwd.features.vulnerabilities.core.values import PYPI, VERSIONS_UNKNOWN, Advisory, Rating, VersionRange, sanitized
 from dwd.features.vulnerabilities.core.versions import ordered, within
 
-_LABELS = {"moderate": Severity.MEDIUM} | {one.value: one for one in Severity}
+_LABELS = {"moderate": Severity.MEDIUM} | {severity.value: severity for severity in Severity}
 _MALICIOUS = "MAL-"
 _RANKS = {"fixed": 0, "introduced": 1, "last_affected": 2}
 """Orders the events of one version, so that the version is affected if one span ends where the next begins."""
@@ -58,24 +58,24 @@ class OsvRecord(ExternalModel):
     database_specific: dict[str, object] | None = None
 
     def rating(self) -> Rating | None:
-        """Goes by CVSS, and else by GitHub's word. A malicious package is critical."""
+        """Returns the CVSS rating, or else GitHub's severity label. A malicious package is critical."""
         if self.id.startswith(_MALICIOUS):
             return Rating(severity=Severity.CRITICAL)
-        scores = [*(self.severity or ()), *(score for one in self.affected or () for score in one.severity or ())]
+        scores = [*(self.severity or ()), *(score for entry in self.affected or () for score in entry.severity or ())]
         label = _LABELS.get(str((self.database_specific or {}).get("severity")).lower())
-        rated = rating_of(one.score for one in scores if one.type.startswith("CVSS"))
+        rated = rating_of(entry.score for entry in scores if entry.type.startswith("CVSS"))
         return rated or (Rating(severity=label) if label else None)
 
     def advisories(self) -> Iterator[Advisory]:
-        """Yields what it says of Python packages. A record that was withdrawn says nothing."""
+        """Yields an advisory for each affected Python package, unless the record was withdrawn."""
         rating = self.rating()
-        for one in () if self.withdrawn else self.affected or ():
-            if one.package is None or one.package.ecosystem != "PyPI":
+        for affected in () if self.withdrawn else self.affected or ():
+            if affected.package is None or affected.package.ecosystem != "PyPI":
                 continue
-            subject = f"{PYPI}/{canonicalize_name(sanitized(one.package.name))}"
-            spans, versions = _affected(one, subject)
+            subject = f"{PYPI}/{canonicalize_name(sanitized(affected.package.name))}"
+            spans, versions = _parse_affected(affected, subject)
             summary = self.summary or self.details
-            if not spans and not one.versions:
+            if not spans and not affected.versions:
                 spans, summary = (VersionRange(),), VERSIONS_UNKNOWN + summary
             yield Advisory(
                 id=self.id,
@@ -88,24 +88,26 @@ class OsvRecord(ExternalModel):
             )
 
 
-def _affected(affected: _Affected, subject: str) -> tuple[tuple[VersionRange, ...], tuple[str, ...]]:
+def _parse_affected(affected: _Affected, subject: str) -> tuple[tuple[VersionRange, ...], tuple[str, ...]]:
     """Returns the spans, and the listed versions that lie in none of them."""
     spans: list[VersionRange] = []
-    for one in affected.ranges or ():
-        if one.type == "GIT":
+    for version_range in affected.ranges or ():
+        if version_range.type == "GIT":
             continue
-        events = [(kind, sanitized(text)) for event in one.events for kind, text in event.items() if kind in _RANKS]
+        events = [
+            (kind, sanitized(text)) for event in version_range.events for kind, text in event.items() if kind in _RANKS
+        ]
         places = {text: place for _, text in events if (place := ordered(text, subject))}
         if all(text in places for _, text in events):
-            spans += _spans(sorted(events, key=lambda event: (places[event[1]], _RANKS[event[0]])))
+            spans += _build_ranges(sorted(events, key=lambda event: (places[event[1]], _RANKS[event[0]])))
         elif not affected.versions:
-            spans += _spans(events)
+            spans += _build_ranges(events)
     listed = ((text, ordered(text, subject)) for text in affected.versions or ())
     others = (text for text, version in listed if version and not any(within(version, s, subject) for s in spans))
     return tuple(spans), tuple(others)
 
 
-def _spans(events: list[tuple[str, str]]) -> Iterator[VersionRange]:
+def _build_ranges(events: list[tuple[str, str]]) -> Iterator[VersionRange]:
     first: str | None = None
     for kind, text in events:
         if kind == "introduced":

@@ -1,4 +1,4 @@
-"""The native libraries that a scan knows, and how their CVEs are recognised with and without a CPE."""
+"""Lists the known native libraries, and recognizes their CVEs with or without a CPE."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Product:
         return name.strip().lower() in {self.name, *self.keywords}
 
     def is_named_in(self, text: str) -> bool:
-        """A part of a longer name, as in "sqlite-vec", does not count."""
+        """Returns whether the text mentions the product. Part of a longer name, like "sqlite-vec", does not count."""
         return any(name in self.keywords for name in _NAME.findall(text.lower()))
 
 
@@ -40,6 +40,6 @@ KNOWN = (
 
 
 def product_of(cpe: str) -> Product:
-    """A node of a later release may run a library that is not known here. It is searched for by its name."""
+    """Returns the product with this CPE. An unknown library, as from a later release, is searched for by name."""
     name = cpe.partition(":")[2]
-    return next((one for one in KNOWN if one.cpe == cpe), Product(name=name, cpe=cpe, keywords=(name,)))
+    return next((product for product in KNOWN if product.cpe == cpe), Product(name=name, cpe=cpe, keywords=(name,)))

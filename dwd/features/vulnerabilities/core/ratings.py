@@ -15,17 +15,19 @@ _VECTOR_CHARS_MAX = 200
 
 def rating_of(vectors: Iterable[str]) -> Rating | None:
     """Returns the worst rating of the vectors that can be read. Version 2 counts only where there is no later one."""
-    rated = [rating for vector in vectors if (rating := _rated(vector))]
-    return worst([one for one in rated if one.vector.startswith("CVSS:")] or rated)
+    rated = [rating for vector in vectors if (rating := _parse_vector(vector))]
+    return worst([candidate for candidate in rated if candidate.vector.startswith("CVSS:")] or rated)
 
 
 def worst(ratings: Iterable[Rating | None]) -> Rating | None:
     return max(
-        filter(None, ratings), key=lambda one: (list(Severity).index(one.severity), one.score or 0), default=None
+        filter(None, ratings),
+        key=lambda rating: (list(Severity).index(rating.severity), rating.score or 0),
+        default=None,
     )
 
 
-def _rated(vector: str) -> Rating | None:
+def _parse_vector(vector: str) -> Rating | None:
     kind = {"CVSS:4": cvss.CVSS4, "CVSS:3": cvss.CVSS3}.get(vector[:6], cvss.CVSS2)
     try:
         score = float(kind(vector[:_VECTOR_CHARS_MAX]).base_score)

@@ -1,4 +1,4 @@
-"""Lays a scan out as a sentence, as HTML and as SARIF.
+"""Renders a scan as a summary sentence, as HTML or as SARIF.
 
 Source: OASIS, "Static Analysis Results Interchange Format" 2.1.0.
 """
@@ -19,27 +19,27 @@ from dwd.base.version import VERSION
 from dwd.features.vulnerabilities.core.values import Scan, Vulnerability
 
 YANKED = "YANKED-"
-"""Begins the id of the finding that a release was withdrawn from the package index."""
+"""The id prefix of findings about releases that were yanked from the package index."""
 _SCORES = {Severity.LOW: 2.0, Severity.MEDIUM: 5.5, Severity.HIGH: 8.0, Severity.CRITICAL: 9.5}
-"""Stand for a severity without a score, because GitHub sorts by a number."""
+"""Substitute scores for severities that have none, because GitHub sorts by score."""
 
 
 def severity_counts(findings: Iterable[Vulnerability]) -> str:
     """Returns words like "1 critical, 2 low, 1 ignored"."""
-    counts = Counter("ignored" if one.ignored else one.severity for one in findings)
+    counts = Counter("ignored" if finding.ignored else finding.severity for finding in findings)
     return ", ".join(f"{count} {kind}" for kind, count in counts.items())
 
 
 def summary(scan: Scan) -> str:
-    found = (
+    findings_text = (
         f"{counted(len(scan.findings), 'finding')} ({severity_counts(scan.findings)})"
         if scan.findings
         else "no findings"
     )
     components = counted(len(scan.components), "component")
     if scan.doubts:
-        return f"{found} so far, but some of the {components} could not be checked"
-    return f"{found} in {components}"
+        return f"{findings_text} so far, but some of the {components} could not be checked"
+    return f"{findings_text} in {components}"
 
 
 def score(finding: Vulnerability) -> str:
@@ -49,23 +49,31 @@ def score(finding: Vulnerability) -> str:
 def html(scan: Scan) -> bytes:
     findings = [
         (
-            " ".join((one.id, *one.aliases)),
-            f"{one.severity} {score(one)}".removesuffix(" -"),
-            str(one.component),
-            one.fixed_in or "-",
-            " ".join(filter(None, ("new," * one.is_new, one.state, one.ignored))),
-            one.summary,
+            " ".join((finding.id, *finding.aliases)),
+            f"{finding.severity} {score(finding)}".removesuffix(" -"),
+            str(finding.component),
+            finding.fixed_in or "-",
+            " ".join(filter(None, ("new," * finding.is_new, finding.state, finding.ignored))),
+            finding.summary,
         )
-        for one in scan.findings
+        for finding in scan.findings
     ]
     head = ("Advisory", "Severity", "Component", "Fixed in", "State", "Summary")
-    components = [(one.name, one.version, one.licence, first_few(one.places)) for one in scan.components]
+    components = [
+        (component.name, component.version, component.licence, first_few(component.places))
+        for component in scan.components
+    ]
     sections = (
-        Section("Why the scan is incomplete", (100,), (), [(one,) for one in scan.doubts]),
+        Section("Why the scan is incomplete", (100,), (), [(reason,) for reason in scan.doubts]),
         Section("Findings", (23, 10, 15, 9, 13, 30), head, findings),
-        Section("Resolved since the last scan", (50, 50), (), [(one.id, str(one.component)) for one in scan.gone]),
-        Section("Notes", (100,), (), [(one,) for one in scan.notes]),
-        Section("Sources", (100,), (), [(one,) for one in scan.sources]),
+        Section(
+            "Resolved since the last scan",
+            (50, 50),
+            (),
+            [(finding.id, str(finding.component)) for finding in scan.gone],
+        ),
+        Section("Notes", (100,), (), [(note,) for note in scan.notes]),
+        Section("Sources", (100,), (), [(source,) for source in scan.sources]),
         Section("Components", (28, 14, 22, 36), ("Name", "Version", "License", "Found in"), components),
     )
     text = (
@@ -76,23 +84,23 @@ def html(scan: Scan) -> bytes:
 
 
 def sarif(scan: Scan) -> bytes:
-    """A scan with a doubt is a run that did not succeed, so that no reader closes its alerts because of it.
+    """Renders the scan as SARIF. An incomplete scan is marked as failed, so that no consumer closes its alerts.
 
-    Ignored findings are no results, because GitHub opens an alert even for a result that is suppressed.
+    Ignored findings are left out of the results, because GitHub opens alerts even for suppressed ones.
     """
-    rules = list({one.id: _rule(one) for one in scan.findings}.values())
-    doubts = [{"level": "error", "message": {"text": one}} for one in scan.doubts]
-    notes = [{"level": "note", "message": {"text": one}} for one in scan.notes]
+    rules = list({finding.id: _build_rule(finding) for finding in scan.findings}.values())
+    doubts = [{"level": "error", "message": {"text": reason}} for reason in scan.doubts]
+    notes = [{"level": "note", "message": {"text": note}} for note in scan.notes]
     run = {
         "tool": {"driver": {"name": "dwctl security scan", "version": VERSION, "rules": rules}},
         "invocations": [{"executionSuccessful": not doubts, "toolExecutionNotifications": doubts + notes}],
-        "results": [_result(one) for one in scan.findings if not one.ignored],
-        "properties": {"ignored": [_result(one) for one in scan.findings if one.ignored]},
+        "results": [_build_result(finding) for finding in scan.findings if not finding.ignored],
+        "properties": {"ignored": [_build_result(finding) for finding in scan.findings if finding.ignored]},
     }
     return json.dumps({"version": "2.1.0", "runs": [run]}, indent=1).encode()
 
 
-def _rule(finding: Vulnerability) -> dict[str, Any]:
+def _build_rule(finding: Vulnerability) -> dict[str, Any]:
     rating = finding.rating
     number = _SCORES[Severity.HIGH] if rating is None else rating.score or _SCORES[rating.severity]
     site = "nvd.nist.gov/vuln/detail" if finding.id.startswith("CVE-") else "osv.dev/vulnerability"
@@ -104,7 +112,7 @@ def _rule(finding: Vulnerability) -> dict[str, Any]:
     }
 
 
-def _result(finding: Vulnerability) -> dict[str, Any]:
+def _build_result(finding: Vulnerability) -> dict[str, Any]:
     fix = f"Fixed in version {finding.fixed_in}." if finding.fixed_in else "No fix is known."
     # Readers show the first location, and can do so only for the line of a file.
     places = sorted(finding.component.places, key=lambda place: ":" not in place)
@@ -112,13 +120,13 @@ def _result(finding: Vulnerability) -> dict[str, Any]:
         "ruleId": finding.id,
         "level": "error" if finding.fails else "warning",
         "message": {"text": f"{finding.component} is affected by {finding.id} ({finding.severity}). {fix}"},
-        "locations": [_location(place) for place in places[:10]],
+        "locations": [_build_location(place) for place in places[:10]],
         "partialFingerprints": {"advisory/v1": f"{finding.component.subject}@{finding.component.version}/{finding.id}"},
         "suppressions": [{"kind": "external", "justification": finding.ignored}] if finding.ignored else [],
     }
 
 
-def _location(place: str) -> dict[str, Any]:
+def _build_location(place: str) -> dict[str, Any]:
     file, _, line = place.rpartition(":")
     where = {"artifactLocation": {"uri": quote(file or place)}, "region": {"startLine": int(line) if file else 1}}
     return {"physicalLocation": where}

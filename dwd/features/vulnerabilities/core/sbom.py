@@ -18,36 +18,40 @@ from dwd.features.vulnerabilities.core.values import Component
 
 
 def sbom(components: Sequence[Component], *, now_unix_ms: int, gaps: Iterable[str] = ()) -> bytes:
-    """`gaps` say what is missing from it. What no component needs stands as a dependency of dwd itself."""
-    described = {one: _described(one) for one in components}
+    """Renders the SBOM. `gaps` lists what is missing. Components that nothing requires become dependencies of dwd."""
+    described = {component: _convert_component(component) for component in components}
     root = cyclone.Component(name="dwd", version=VERSION, type=cyclone.ComponentType.APPLICATION, bom_ref="dwd")
     bom = Bom(components=described.values())
     bom.metadata.component = root
     bom.metadata.timestamp = datetime.fromtimestamp(now_unix_ms // 1000, UTC)
     bom.metadata.properties.update(Property(name="dwd:gap", value=gap) for gap in gaps)
     unneeded = dict(described)
-    for one in components:
-        needed = [other for other in components if other.subject in one.needs and _together(one, other)]
-        bom.register_dependency(described[one], [described[other] for other in needed])
-        for other in needed:
-            unneeded.pop(other, None)
+    for component in components:
+        needed = [
+            dependency
+            for dependency in components
+            if dependency.subject in component.needs and _share_location(component, dependency)
+        ]
+        bom.register_dependency(described[component], [described[dependency] for dependency in needed])
+        for dependency in needed:
+            unneeded.pop(dependency, None)
     bom.register_dependency(root, unneeded.values())
     return JsonV1Dot6(bom).output_as_string(indent=1).encode()
 
 
-def _described(one: Component) -> cyclone.Component:
-    purl = PackageURL(type="generic" if one.cpe else "pypi", name=one.name, version=one.version)
+def _convert_component(component: Component) -> cyclone.Component:
+    purl = PackageURL(type="generic" if component.cpe else "pypi", name=component.name, version=component.version)
     return cyclone.Component(
-        name=one.name,
-        version=one.version,
+        name=component.name,
+        version=component.version,
         type=cyclone.ComponentType.LIBRARY,
         bom_ref=str(purl),
         purl=purl,
-        cpe=cpe_name(one.cpe, one.version) if one.cpe else None,
-        licenses=[LicenseFactory().make_from_string(one.licence)] if one.licence else (),
-        properties=[Property(name="dwd:found-in", value=", ".join(one.places))],
+        cpe=cpe_name(component.cpe, component.version) if component.cpe else None,
+        licenses=[LicenseFactory().make_from_string(component.licence)] if component.licence else (),
+        properties=[Property(name="dwd:found-in", value=", ".join(component.places))],
     )
 
 
-def _together(one: Component, other: Component) -> bool:
-    return not set(one.places).isdisjoint(other.places)
+def _share_location(first: Component, second: Component) -> bool:
+    return not set(first.places).isdisjoint(second.places)

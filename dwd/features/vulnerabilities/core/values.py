@@ -1,4 +1,4 @@
-"""What a scan is made of.
+"""Defines components, advisories, findings and scans.
 
 Hazard: a `Scan` is kept as JSON by nodes, by dwctl and by people. Its types may only gain fields, with defaults.
 """
@@ -17,7 +17,7 @@ PYPI = "pypi"
 CPE = "cpe"
 TEXT_CHARS_MAX = 200
 VERSIONS_UNKNOWN = "Affected versions unknown: "
-"""Begins the summary of an advisory that counts for every version, because it names none that can be compared."""
+"""The summary prefix of an advisory that lists no comparable versions, and so applies to all."""
 
 
 class ScanOutcome(StrEnum):
@@ -117,7 +117,7 @@ class Vulnerability:
     """Until when and why it is ignored, if it is."""
     fails: bool = False
     is_new: bool = False
-    """The scan before did not have it."""
+    """True if the previous scan did not have this finding."""
 
     @property
     def severity(self) -> str:
@@ -128,14 +128,14 @@ class Vulnerability:
         return "ignored" if self.ignored else "fails" if self.fails else "tolerated"
 
     def reaches(self, threshold: Severity) -> bool:
-        """What nobody has rated counts as high."""
+        """Returns whether the severity meets the threshold. An unrated finding counts as high."""
         order = list(Severity)
         return order.index(self.rating.severity if self.rating else Severity.HIGH) >= order.index(threshold)
 
 
 @frozen
 class Scan:
-    """The findings come worst first. `gone` are those of the scan before that this one no longer has."""
+    """A scan result, with the worst findings first. `gone` lists the findings resolved since the previous scan."""
 
     scanned_unix_ms: int
     verdict: ScanOutcome
@@ -166,17 +166,17 @@ class NodeScan:
 
 def merged(components: Iterable[Component]) -> tuple[Component, ...]:
     """Returns each version of each component once, with all of its places."""
-    alike: dict[tuple[str, str, str], list[Component]] = defaultdict(list)
-    for one in components:
-        alike[one.name, one.cpe, one.version].append(one)
+    by_version: dict[tuple[str, str, str], list[Component]] = defaultdict(list)
+    for component in components:
+        by_version[component.name, component.cpe, component.version].append(component)
     return tuple(
         replace(
-            some[0],
-            places=tuple(dict.fromkeys(place for one in some for place in one.places)),
-            licence=max(one.licence for one in some),
-            needs=tuple(sorted({need for one in some for need in one.needs})),
+            duplicates[0],
+            places=tuple(dict.fromkeys(place for component in duplicates for place in component.places)),
+            licence=max(component.licence for component in duplicates),
+            needs=tuple(sorted({need for component in duplicates for need in component.needs})),
         )
-        for _, some in sorted(alike.items())
+        for _, duplicates in sorted(by_version.items())
     )
 
 
@@ -187,5 +187,5 @@ def worst_first(one: Vulnerability) -> tuple[bool, int, float, str, str]:
 
 def sanitized(text: str) -> str:
     """Returns untrusted text as one short line without terminal control characters."""
-    line = " ".join("".join(one if one.isprintable() else " " for one in text[: 4 * TEXT_CHARS_MAX]).split())
+    line = " ".join("".join(char if char.isprintable() else " " for char in text[: 4 * TEXT_CHARS_MAX]).split())
     return line if len(line) <= TEXT_CHARS_MAX else line[: TEXT_CHARS_MAX - 3] + "..."

@@ -18,14 +18,14 @@ _LETTERED = re.compile(r"(\d+(?:\.\d+)*)([a-z]{1,2})")
 
 
 def normal(text: str) -> str:
-    """Spells a package's version in one way, so that "v1.0" of its metadata is "1.0" of a lock."""
+    """Normalizes a package version, so that "v1.0" in metadata equals "1.0" in a lock file."""
     return canonicalize_version(text, strip_trailing_zero=False)
 
 
 def ordered(text: str, subject: str) -> Version | None:
-    """Returns None for what cannot be ordered. A native library's "1.1.1a" follows "1.1.1", as OpenSSL counts."""
-    if subject.startswith(CPE) and (found := _LETTERED.fullmatch(text)):
-        text = f"{found[1]}.post{sum(ord(letter) - ord('a') + 1 for letter in found[2])}"
+    """Parses a version, or returns None if it is invalid. For native libraries, "1.1.1a" follows "1.1.1"."""
+    if subject.startswith(CPE) and (match := _LETTERED.fullmatch(text)):
+        text = f"{match[1]}.post{sum(ord(letter) - ord('a') + 1 for letter in match[2])}"
     try:
         return Version(Version(text).public)
     except ValueError:
@@ -33,7 +33,7 @@ def ordered(text: str, subject: str) -> Version | None:
 
 
 def within(version: Version, span: VersionRange, subject: str) -> bool:
-    """A bound that cannot be ordered counts as open: a false alarm is better than a miss."""
+    """Returns whether the version is in the range. An invalid bound is open: a false alarm is better than a miss."""
     tests = ((span.first, operator.ge), (span.after, operator.gt), (span.last, operator.le), (span.fixed, operator.lt))
     return all(holds(version, bound) for text, holds in tests if text and (bound := ordered(text, subject)))
 
@@ -48,6 +48,11 @@ def affects(advisory: Advisory, version: Version) -> bool:
 def fix_for(version: Version, advisories: Iterable[Advisory]) -> str:
     """Returns the lowest later version that fixes it by all these advisories, or nothing where they name none."""
     reported = list(advisories)
-    fixes = {fix: span.fixed for one in reported for span in one.spans if (fix := ordered(span.fixed, one.subject))}
-    later = (fix for fix in sorted(fixes) if fix > version and not any(affects(one, fix) for one in reported))
+    fixes = {
+        fix: span.fixed
+        for advisory in reported
+        for span in advisory.spans
+        if (fix := ordered(span.fixed, advisory.subject))
+    }
+    later = (fix for fix in sorted(fixes) if fix > version and not any(affects(advisory, fix) for advisory in reported))
     return next((fixes[fix] for fix in later), "")

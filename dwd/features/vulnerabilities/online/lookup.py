@@ -32,22 +32,26 @@ class Online:
 
 
 async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
-    patience = online.patience
-    packages = [one for one in components if not one.cpe and _is_pin(one)]
-    products, nvd = {one.cpe for one in components if one.cpe}, Nvd(online.nvd_url, patience)
+    retry_policy = online.patience
+    packages = [component for component in components if not component.cpe and _is_pin(component)]
+    products, nvd = {component.cpe for component in components if component.cpe}, Nvd(online.nvd_url, retry_policy)
 
     async def osv() -> list[Advisory]:
-        found = await programs.audited(programs.located(online.pip_audit), packages, online.osv_url)
-        return await _rated(found, {"": partial(_osv_rating, online.osv_url, patience), "CVE-": nvd.rating})
+        advisories = await programs.audited(programs.located(online.pip_audit), packages, online.osv_url)
+        return await _add_ratings(
+            advisories, {"": partial(_fetch_osv_rating, online.osv_url, retry_policy), "CVE-": nvd.rating}
+        )
 
     async def index() -> list[Advisory]:
         return await programs.yanked(programs.located(online.pip_audit), packages)
 
-    strange = (one for one in components if not one.cpe and one not in packages)
-    known = AdvisorySet(doubts=tuple(f"{one} was not checked because it is not a valid pin" for one in strange))
-    known += await _reported("OSV through pip-audit", osv)
-    known += await _reported("the package index through pip", index)
-    return known + await _reported("NVD", partial(nvd.about, products)) if products else known
+    invalid = (component for component in components if not component.cpe and component not in packages)
+    known = AdvisorySet(
+        doubts=tuple(f"{component} was not checked because it is not a valid pin" for component in invalid)
+    )
+    known += await _query_source("OSV through pip-audit", osv)
+    known += await _query_source("the package index through pip", index)
+    return known + await _query_source("NVD", partial(nvd.about, products)) if products else known
 
 
 def _is_pin(package: Component) -> bool:
@@ -57,28 +61,28 @@ def _is_pin(package: Component) -> bool:
     return False
 
 
-async def _reported(source: str, question: Callable[[], Awaitable[list[Advisory]]]) -> AdvisorySet:
+async def _query_source(source: str, question: Callable[[], Awaitable[list[Advisory]]]) -> AdvisorySet:
     try:
         return AdvisorySet(advisories=tuple(await question()), sources=(source,))
     except (Unavailable, Corrupt) as error:
         return AdvisorySet(doubts=(f"querying {source} failed: {error.message}",))
 
 
-async def _rated(
+async def _add_ratings(
     advisories: list[Advisory], raters: dict[str, Callable[[str], Awaitable[Rating | None]]]
 ) -> list[Advisory]:
-    """Asks each rater about the names that begin with its key, until it fails. What stays unrated counts as high."""
+    """Adds ratings. Each rater handles the ids that start with its key, until it fails. Unrated counts as high."""
     ratings: dict[int, Rating | None] = {}
     for prefix, rater in raters.items():
         with suppress(Unavailable, Corrupt):
-            for number, one in enumerate(advisories):
-                for name in (one.id, *one.aliases):
+            for number, advisory in enumerate(advisories):
+                for name in (advisory.id, *advisory.aliases):
                     if name.startswith(prefix) and not ratings.get(number):
                         ratings[number] = await rater(name)
-    return [replace(one, rating=ratings.get(number)) for number, one in enumerate(advisories)]
+    return [replace(advisory, rating=ratings.get(number)) for number, advisory in enumerate(advisories)]
 
 
-async def _osv_rating(url: str, patience: RetryPolicy, name: str) -> Rating | None:
+async def _fetch_osv_rating(url: str, patience: RetryPolicy, name: str) -> Rating | None:
     """Reads the record itself, because pip-audit passes on no score."""
     body = await fetch(f"{url.rstrip('/')}/vulns/{quote(name, safe='')}", {}, patience)
     return read(OsvRecord, body, "the response").rating() if body else None

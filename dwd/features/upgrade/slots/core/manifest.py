@@ -1,4 +1,4 @@
-"""The manifest of an artefact names a release and the hashes of its wheels. The signature covers nothing else.
+"""Verifies an artifact's manifest, which lists a release and its wheels' hashes. Only the manifest is signed.
 
 Invariant: nothing of a manifest is parsed before a trusted key has been found to have signed it.
 """
@@ -17,7 +17,7 @@ from dwd.base.signatures import is_signed
 FORMAT = 1
 WHEELS_MAX = 500
 _PURPOSE = b"dwd slot manifest\n"
-"""Keeps a signature that the same key made for something else from counting here."""
+"""A domain separator, so that the same key's signatures for other purposes are invalid here."""
 _WHEEL_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.+!-]{0,240}\.whl")
 
 
@@ -37,7 +37,7 @@ class Manifest:
 
 @frozen
 class _Head:
-    """What manifests of all formats have."""
+    """The fields common to all manifest formats."""
 
     format: int
 

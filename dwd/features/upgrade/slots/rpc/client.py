@@ -1,4 +1,4 @@
-"""Calls the supervisor of one node. Each call has a connection of its own: they are rare, and idle ones cost pings."""
+"""Calls one node's supervisor. Each call opens a new connection, because calls are rare and idle ones cost pings."""
 
 from __future__ import annotations
 
@@ -47,13 +47,13 @@ class SupervisorClient:
 
     async def examine(self, release: Release) -> Fitness:
         request = pb.ExamineRequest(release=str(release))
-        async with self._connected() as stub:
+        async with self._connect() as stub:
             reply = await call(stub.Examine, request, seconds=EXAMINE_SECONDS + CALL_SECONDS, mutation=False)
         series = Series(name=reply.series, follows=reply.follows, version=reply.version)
         return Fitness(series=series, faults=tuple(reply.faults))
 
     async def switch(self, release: Release, confirm: Confirm = unconditionally) -> None:
-        """After Unavailable the order may have arrived all the same.
+        """Requests a switch to the release. The request may have arrived even if this raises Unavailable.
 
         The expiry is in the supervisor's own time, so clock skew does not matter. A supervisor of release 1.1 ignores
         it. The call therefore has the same deadline, and is not sent after that.
@@ -62,15 +62,15 @@ class SupervisorClient:
         request, loop = pb.SwitchRequest(release=str(release), expires_unix_ms=expires_ms), asyncio.get_running_loop()
         deadline = loop.time() + SWITCH_VALID_SECONDS
         await confirm()
-        async with self._connected() as stub:
+        async with self._connect() as stub:
             await call(stub.Switch, request, seconds=deadline - loop.time(), mutation=False)
 
     async def _look(self) -> pb.LookReply:
-        async with self._connected() as stub:
+        async with self._connect() as stub:
             return await call(stub.Look, pb.LookRequest(), seconds=CALL_SECONDS, mutation=False)
 
     @asynccontextmanager
-    async def _connected(self) -> AsyncIterator[wire.SupervisorAsyncStub]:
+    async def _connect(self) -> AsyncIterator[wire.SupervisorAsyncStub]:
         try:
             async with self._channels.once(self._address, self._node) as channel:
                 yield wire.SupervisorStub(channel)

@@ -1,4 +1,4 @@
-"""The supervisor's side of its calls."""
+"""Implements the supervisor's gRPC service."""
 
 from __future__ import annotations
 
@@ -51,15 +51,15 @@ class SupervisorServicer(wire.SupervisorServicer):
         server.add(lambda grpc_server: wire.add_SupervisorServicer_to_server(self, grpc_server))
 
     async def Look(self, request: pb.LookRequest, context: Context) -> pb.LookReply:
-        found = self._supervisor.look()
+        installation = self._supervisor.look()
         return pb.LookReply(
-            active=str(found.active),
-            installed=map(str, found.installed),
-            running=found.running,
-            ready=found.ready,
-            crashes=found.crashes,
-            went_back=found.went_back,
-            switched_unix_ms=found.switched_unix_ms,
+            active=str(installation.active),
+            installed=map(str, installation.installed),
+            running=installation.running,
+            ready=installation.ready,
+            crashes=installation.crashes,
+            went_back=installation.went_back,
+            switched_unix_ms=installation.switched_unix_ms,
             now_unix_ms=self._clock.unix_ms(),
         )
 
