@@ -1,4 +1,4 @@
-"""The gRPC side of dwctl: one channel to a node that answers, errors as DwError.
+"""Connects dwctl to a responding node over gRPC, and translates errors to DwError.
 
 grpc takes a quarter of a second to import, so this module is imported only by commands that talk to a cluster.
 """
@@ -33,7 +33,7 @@ Answer = TypeVar("Answer")
 
 
 class AdminClient(Services):
-    """Calls on the first node that answers. Only connecting is retried elsewhere: a call that was sent is not.
+    """A client of the first node that responds. Connecting fails over to other nodes, but a sent call does not.
 
     Transfers pass `seconds=None`, since the link may be slow. Pings find a lost node, and a node limits its own work.
     """
@@ -47,15 +47,16 @@ class AdminClient(Services):
         self.cluster = cluster
 
     def ask(self, method: Callable[..., Answer], request: object, *, seconds: float | None = CALL_SECONDS) -> Answer:
-        """One unary call that changes nothing. Raises DwError."""
+        """Makes a read-only unary call. Raises DwError."""
         try:
             return method(request, timeout=seconds)
         except grpc.RpcError as error:
             raise translate(error, changing=False, version=self.version) from error
 
     def change(self, method: Callable[..., Answer], request: Any, *, seconds: float | None = CALL_SECONDS) -> Answer:
-        """One call that changes something. Raises DwError; OutcomeUnknown when nobody said what became of it; Withheld
-        in a dry run.
+        """Makes a mutating call.
+
+        Raises DwError, in particular OutcomeUnknown if no reply arrives. Raises Withheld in a dry run.
         """
         withhold(request)
         try:
@@ -71,14 +72,14 @@ class AdminClient(Services):
     def stream(
         self, method: Callable[..., Iterator[Answer]], request: object, *, seconds: float | None = STREAM_SECONDS
     ) -> Iterator[Answer]:
-        """A call that changes nothing and answers with a stream. Raises DwError while iterating."""
+        """Makes a read-only streaming call. Raises DwError during iteration."""
         try:
             yield from method(request, timeout=seconds)
         except grpc.RpcError as error:
             raise translate(error, changing=False, version=self.version) from error
 
     def refresh_trust(self) -> None:
-        """Ask the node whom it trusts now, and trust the same. Without an answer nothing changes."""
+        """Updates the context's trusted CAs from the node. Does nothing if the call fails."""
         if self.cluster is None:
             return
         with suppress(DwError):
@@ -88,10 +89,12 @@ class AdminClient(Services):
 
 @contextmanager
 def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None = None) -> Iterator[AdminClient]:
-    """A client on the first of the cluster's nodes that answers. Raises what `load_credentials` does, Unavailable where
-    no node answers, and Unauthenticated or InvalidArgument where it is found that none will.
+    """Yields a client of the first node that responds.
 
-    It passes over nodes whose release is before `since`. `warned` collects warnings, so that each is printed once.
+    Skips nodes whose release is older than `since`. `warned` collects warnings, so that each is printed once.
+
+    Raises whatever `load_credentials` raises, and Unavailable if no node responds. Raises Unauthenticated or
+    InvalidArgument if retrying cannot help.
     """
     warned = current().warned if warned is None else warned
     identity = None
@@ -106,13 +109,13 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
             grpc.access_token_call_credentials(read_token(context.token)),
         )
     addresses = [n.grpc for n in context.nodes]
-    left_behind: list[str] = []
+    fenced: list[str] = []
     too_old: list[str] = []
     with closing(Dial(addresses, credentials, channel_options())) as dial:
         for node in dial.answering():
             # A node that holds nothing yet says 0 and is passed over too: another one knows more.
             if context.recovery_epoch and node.epoch < context.recovery_epoch:
-                left_behind.append(node.address)
+                fenced.append(node.address)
                 continue
             if is_before(node.version, since):
                 too_old.append(node.address)
@@ -128,10 +131,10 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
         raise Unavailable(
             "dwctl.only_earlier", message, hint="retry, or add a node with a newer release to the context"
         )
-    if left_behind:
+    if fenced:
         raise SafetyRefused(
             "dwctl.only_fenced",
-            f"all reachable nodes were fenced by a quorum recovery ({', '.join(left_behind)})",
+            f"all reachable nodes were fenced by a quorum recovery ({', '.join(fenced)})",
             hint="their data is out of date: wipe them, and connect to a surviving node",
         )
     if identity is None:
@@ -158,7 +161,7 @@ def channel_options() -> list[tuple[str, Any]]:
 
 
 def translate(error: grpc.RpcError, *, changing: bool, version: str = "") -> DwError:
-    """The DwError the server sent, or what the status alone says. A change that broke off may have taken effect."""
+    """Returns the server's DwError, or derives one from the status. An interrupted change may have been applied."""
     metadata: Iterable[Any] = error.trailing_metadata() or ()
     for key, value in metadata:
         if key == wire.METADATA_KEY:

@@ -1,1 +1,1 @@
-"""The command line around every verb: shared options, help, suggestions and completion."""
+"""Implements what all commands share: options, help, suggestions and completion."""

@@ -20,31 +20,33 @@ _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 
 def completions(load: Load, words: Sequence[str]) -> list[str]:
     *before, typed = words or [""]
-    found = tree.find(tree.built(load(before[0] if before else HELP[0]), before), before)
-    offered = _offered(found, typed)
+    resolved = tree.find(tree.built(load(before[0] if before else HELP[0]), before), before)
+    offered = _list_candidates(resolved, typed)
     return [f"{word}\t{about}" for word, about in offered.items() if word.startswith(typed) and _PLAIN.fullmatch(word)]
 
 
-def _offered(found: tree.Found, typed: str) -> dict[str, str]:
-    parameters = [one for one in found.command.params if not one.hidden]
-    options = {name: one for one in parameters for name in (*one.opts, *one.secondary_opts) if name.startswith("-")}
-    given, count, pending = _read(found.rest, options)
+def _list_candidates(resolved: tree.Found, typed: str) -> dict[str, str]:
+    parameters = [param for param in resolved.command.params if not param.hidden]
+    options = {
+        name: param for param in parameters for name in (*param.opts, *param.secondary_opts) if name.startswith("-")
+    }
+    given, count, pending = _parse_words(resolved.rest, options)
     if pending is None and typed.startswith("-"):
-        return {name: one.help or "" for name, one in options.items() if name.startswith("--")} | {HELP[0]: ""}
-    if pending is None and below(found.command):
-        return {} if found.rest else {name: summary(inner) for name, inner in below(found.command).items()}
-    arguments = [one for one in parameters if one.param_type_name == "argument"]
+        return {name: param.help or "" for name, param in options.items() if name.startswith("--")} | {HELP[0]: ""}
+    if pending is None and below(resolved.command):
+        return {} if resolved.rest else {name: summary(inner) for name, inner in below(resolved.command).items()}
+    arguments = [param for param in parameters if param.param_type_name == "argument"]
     if pending is None and arguments and (count < len(arguments) or arguments[-1].nargs == -1):
         pending = arguments[min(count, len(arguments) - 1)]
     if pending is None:
         return {}
     if fixed := choices(pending):
         return dict.fromkeys(fixed, "")
-    kinds = values.kinds_of(" ".join(found.path), pending.opts[0])
+    kinds = values.kinds_of(" ".join(resolved.path), pending.opts[0])
     return values.look_up(kinds, given.get("--context")) if kinds else {}
 
 
-def _read(words: Sequence[str], options: dict[str, Any]) -> tuple[dict[str, str], int, Any]:
+def _parse_words(words: Sequence[str], options: dict[str, Any]) -> tuple[dict[str, str], int, Any]:
     """Returns the values of options, the number of arguments, and the option that still lacks its value."""
     given: dict[str, str] = {}
     count, pending = 0, None

@@ -23,17 +23,17 @@ Load = Callable[[str], typer.Typer]
 
 
 def run(load: Load, words: Sequence[str]) -> int:
-    """Returns the exit code. Raises InvalidArgument for a line that is not understood."""
+    """Runs the command line and returns its exit code. Raises InvalidArgument for invalid usage."""
     if words[:1] == ["help"]:
         if words[1:] and not words[1].startswith("-") and words[1] not in below(tree.declared(load(HELP[0]))):
             _print_topic("-".join(word for word in words[1:] if word not in HELP))
             return Exit.DONE
         words = [*words[1:], HELP[0]]
     words = tree.spelled_out(words)
-    found = tree.find(tree.built(load(words[0] if words else HELP[0]), words), words)
-    name, command, rest = " ".join(("dwctl", *found.path)), found.command, found.rest
+    resolved = tree.find(tree.built(load(words[0] if words else HELP[0]), words), words)
+    name, command, rest = " ".join(("dwctl", *resolved.path)), resolved.command, resolved.rest
     if below(command) and rest and not rest[0].startswith("-"):
-        raise _unknown(load, found)
+        raise _make_unknown_command_error(load, resolved)
     if asks_for_help(command, rest) or not (rest or is_verb(command)):
         _print_help(name, command)
         return Exit.DONE if rest else Exit.USAGE
@@ -43,12 +43,12 @@ def run(load: Load, words: Sequence[str]) -> int:
     except typer.Exit as ended:
         return ended.exit_code
     except UsageError as error:
-        hint = _usage_hint(name, command)
+        hint = _build_usage_hint(name, command)
         raise InvalidArgument("dwctl.usage", error.format_message().rstrip("."), hint=hint) from error
     return Exit.DONE
 
 
-def _usage_hint(name: str, command: Any) -> str:
+def _build_usage_hint(name: str, command: Any) -> str:
     """Returns a hint. Only read-only verbs get an example, because people paste hints."""
     see = f"see `{name} --help`"
     if not is_verb(command):
@@ -74,13 +74,13 @@ def _print_topic(topic: str) -> None:
         print_exact("\n".join([f"{name:<28}{title}", *(f"  {task}" for task in tasks)]))
 
 
-def _unknown(load: Load, found: tree.Found) -> InvalidArgument:
+def _make_unknown_command_error(load: Load, resolved: tree.Found) -> InvalidArgument:
     from dwctl.cmdline.suggestions import suggestions
 
-    name = " ".join(("dwctl", *found.path))
-    commands = [words for words, _ in tree.commands(tree.built(load(found.path[0] if found.path else "")))]
-    meant = " or ".join(f"`dwctl {one}`" for one in suggestions(found.path, found.rest, commands))
+    name = " ".join(("dwctl", *resolved.path))
+    commands = [words for words, _ in tree.commands(tree.built(load(resolved.path[0] if resolved.path else "")))]
+    meant = " or ".join(f"`dwctl {suggestion}`" for suggestion in suggestions(resolved.path, resolved.rest, commands))
     hint = f"did you mean {meant}?" if meant else f"run `{name} --help` to list the commands"
-    if not meant and found.rest[1:] and " ".join(found.path) in tree.IMPLIED:
-        hint = f'put the text in quotes, for example {name} "{found.rest[0][:40]} ..."'
-    return InvalidArgument("dwctl.usage", f"{name} has no command {found.rest[0][:40]!r}", hint=hint)
+    if not meant and resolved.rest[1:] and " ".join(resolved.path) in tree.IMPLIED:
+        hint = f'put the text in quotes, for example {name} "{resolved.rest[0][:40]} ..."'
+    return InvalidArgument("dwctl.usage", f"{name} has no command {resolved.rest[0][:40]!r}", hint=hint)

@@ -1,4 +1,4 @@
-"""Says what kind of effect each verb has, which decides on the shared options that it gets.
+"""Classifies commands by their effect, which determines their shared options.
 
 A verb that is not named here is taken to change the cluster, through `AdminClient.change`.
 """
@@ -110,7 +110,7 @@ LOCAL = {
     "security advisories build": "write a signed advisory database",
     "security advisories keygen": "write a new signing key",
 }
-"""What the verbs would do that change files or processes of this machine. A dry run does not begin them."""
+"""Describes each command that changes local files or processes. A dry run prints this instead of running it."""
 OWN_PLANS = ("raft member ", "runbook ")
 """These verbs have a dry run and wait, but their plans are not those of jobs and have no hash."""
 FOLLOWING = frozenset({"cluster verify", "job watch", "runbook status"})

@@ -37,7 +37,10 @@ class _Group:
 def expanded(verb: Callable[..., None]) -> Callable[..., None]:
     """Returns the verb as a function of plain arguments and options, which typer can read."""
     cleanup = ExitStack()
-    groups = {name: _group(one, cleanup) for name, one in signature(verb, eval_str=True).parameters.items()}
+    groups = {
+        name: _expand_parameter(parameter, cleanup)
+        for name, parameter in signature(verb, eval_str=True).parameters.items()
+    }
 
     @wraps(verb)
     def run(**given: Any) -> None:
@@ -54,7 +57,7 @@ def expanded(verb: Callable[..., None]) -> Callable[..., None]:
     return run
 
 
-def _group(parameter: Parameter, cleanup: ExitStack) -> _Group:
+def _expand_parameter(parameter: Parameter, cleanup: ExitStack) -> _Group:
     declared = parameter.annotation
     if declared is Output:
         return _Group([_JSON], Output, rank=3)

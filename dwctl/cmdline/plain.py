@@ -1,4 +1,4 @@
-"""Reads the plainest values of a command line without typer.
+"""Parses simple command-line values without typer.
 
 typer imports pydantic to check any value, which costs more than importing grpc. Text, small numbers, choices and
 defaults need no such check. Everything else, and everything that is wrong, still goes to typer.
@@ -24,9 +24,9 @@ class _Reader:
 
     def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
         value = respelled(self._verb, param, value)
-        found = _plain(value, param)
-        if found is not _NOT_PLAIN:
-            return found
+        parsed = _parse_simple(value, param)
+        if parsed is not _NOT_PLAIN:
+            return parsed
         param._runtime_param = None  # noqa: SLF001 - typer then makes its own
         try:
             return param.get_runtime_param().coerce(value, param=param, ctx=ctx)
@@ -40,7 +40,7 @@ def read_plainly(command: Any, verb: str = "") -> None:
             parameter._runtime_param = _Reader(verb)  # noqa: SLF001
 
 
-def _plain(value: Any, parameter: Any) -> Any:
+def _parse_simple(value: Any, parameter: Any) -> Any:
     """Returns what typer would make of the value, or _NOT_PLAIN."""
     kind = parameter.type_descriptor.annotation
     if value is None:
@@ -51,7 +51,7 @@ def _plain(value: Any, parameter: Any) -> Any:
         return value
     if isinstance(kind, EnumType):
         members: list[Enum] = list(kind)
-        return next((one for one in members if value in (one, one.value)), _NOT_PLAIN)
+        return next((member for member in members if value in (member, member.value)), _NOT_PLAIN)
     if kind in (int, float) and re.fullmatch(r"(0|[1-9][0-9]{0,8})", str(value)):
         low, high, number = parameter.min, parameter.max, kind(value)
         return number if (low is None or low <= number) and (high is None or number <= high) else _NOT_PLAIN

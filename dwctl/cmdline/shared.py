@@ -1,4 +1,4 @@
-"""Gives verbs the options that they share, by what they declare themselves.
+"""Adds shared options to commands, depending on the options that they declare.
 
 | a verb that | gets |
 | has `--json` | `--output`, `--quiet` |
@@ -30,7 +30,7 @@ from dwd.base.exits import exit_code
 
 PREFIX = "shared_"
 _SURROGATE = re.compile("[\ud800-\udfff]")
-"""Python turns each byte of an argument that is not UTF-8 into one."""
+"""Python decodes each invalid UTF-8 byte of an argument as a surrogate."""
 _OUT_OF_RANGE = "Value out of range: "
 
 
@@ -41,7 +41,7 @@ class Format(StrEnum):
     RAW_CSV = "raw-csv"
 
 
-def _declared(
+def _declare_options(
     shared_dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Show what would be done without changing anything.")
     ] = False,
@@ -61,16 +61,16 @@ def _declared(
 
 
 @cache
-def _options() -> dict[str, Any]:
+def _build_options() -> dict[str, Any]:
     app = typer.Typer(add_completion=False)
-    app.command()(_declared)
+    app.command()(_declare_options)
     return {option.opts[0]: option for option in typer.main.get_command(app).params}
 
 
 def equip(verb: str, command: Any) -> None:
-    """Adds the shared options to a verb like "bucket create", and has it run under them."""
+    """Adds the shared options to a command like "bucket create", and wraps its callback to apply them."""
     own = {name for parameter in command.params for name in parameter.opts}
-    command.params += [_options()[name] for name in _wanted(verb, own) if name not in own]
+    command.params += [_build_options()[name] for name in _list_shared_options(verb, own) if name not in own]
     callback = command.callback
 
     def run(**given: Any) -> None:
@@ -79,7 +79,7 @@ def equip(verb: str, command: Any) -> None:
             raise InvalidArgument(
                 "dwctl.usage", "--plan is empty", hint="specify a plan; check for an unset shell variable"
             )
-        invocation = _invocation(verb, shared, as_json=given.get("as_json", False))
+        invocation = _build_invocation(verb, shared, as_json=given.get("as_json", False))
         sink = Output(as_json=invocation.form is not Form.PEOPLE)
         if "as_json" in given:
             given["as_json"] = sink.as_json
@@ -105,7 +105,7 @@ def refusing_bad_values(verb: str, values: Iterable[object]) -> Iterator[None]:
     try:
         yield
     except UnicodeError as error:  # the name of a file may be any bytes, so this cannot be checked in advance
-        if (word := next(filter(_SURROGATE.search, _words(values)), None)) is None:
+        if (word := next(filter(_SURROGATE.search, _flatten_words(values)), None)) is None:
             raise
         hint = "names and keys must be UTF-8; check the locale"
         raise InvalidArgument("dwctl.usage", f"{word[:40]!a} is not valid UTF-8", hint=hint) from error
@@ -121,7 +121,7 @@ def refusing_bad_values(verb: str, values: Iterable[object]) -> Iterator[None]:
         raise InvalidArgument("dwctl.file", message, hint="check the path") from error
 
 
-def _wanted(verb: str, own: set[str]) -> Iterator[str]:
+def _list_shared_options(verb: str, own: set[str]) -> Iterator[str]:
     if not effects.only_reads(verb):
         yield "--dry-run"
     if {"--dry-run", "--wait"} <= own and not verb.startswith(effects.OWN_PLANS):
@@ -132,9 +132,9 @@ def _wanted(verb: str, own: set[str]) -> Iterator[str]:
         yield from ("--output", "--quiet")
 
 
-def _invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocation:
-    asked = {Form.JSON: as_json, Form.QUIET: shared.get("quiet")}
-    chosen = {form for form, given in asked.items() if given}
+def _build_invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocation:
+    requested = {Form.JSON: as_json, Form.QUIET: shared.get("quiet")}
+    chosen = {form for form, given in requested.items() if given}
     raw_csv = shared.get("output") == Format.RAW_CSV
     if shared.get("output"):
         chosen.add(Form.CSV if raw_csv else Form(shared["output"]))
@@ -146,12 +146,12 @@ def _invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> Invocati
         raw_csv=raw_csv,
         dry_run=shared.get("dry_run", False),
         plan=shared.get("plan") or "",
-        timeout_seconds=_seconds(shared["timeout"]) if shared.get("timeout") else math.inf,
+        timeout_seconds=_parse_seconds(shared["timeout"]) if shared.get("timeout") else math.inf,
         upgrading=verb.startswith("upgrade "),
     )
 
 
-def _seconds(text: str) -> int:
+def _parse_seconds(text: str) -> int:
     from dwd.base.quantities import parse_duration  # most command lines do not need it
 
     return parse_duration(text)
@@ -166,6 +166,6 @@ def _withhold_local(verb: str, given: dict[str, Any]) -> None:
     raise Withheld(effects.LOCAL[verb], fields)
 
 
-def _words(values: Iterable[object]) -> Iterator[str]:
+def _flatten_words(values: Iterable[object]) -> Iterator[str]:
     for value in values:
         yield from map(str, value if isinstance(value, list | tuple) else [value])

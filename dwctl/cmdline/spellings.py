@@ -21,23 +21,25 @@ Rewrite = Callable[[str], str]
 _SWITCH = partial(spelled_as, words=("on", "off"))
 
 
-def _in_unit(text: str, unit: str) -> str:
+def _convert_to_unit(text: str, unit: str) -> str:
     from dwd.base.quantities import in_unit  # most command lines do not need it
 
     return in_unit(text, unit)
 
 
-def _keyword(*words: str) -> Rewrite:
-    """Is for a parameter that takes these words beside other values."""
+def _lowercase_keywords(*words: str) -> Rewrite:
+    """Returns a rewrite that lowercases these keywords and leaves other values unchanged."""
     return lambda text: text.lower() if text.lower() in words else text
 
 
-def _priority(text: str) -> str:
+def _normalize_priority(text: str) -> str:
     severity, sign, priority = text.partition("=")
     return severity.lower() + sign + priority.upper()
 
 
-_SECONDS, _MINUTES, _DAYS, _BYTES = (partial(_in_unit, unit=unit) for unit in ("seconds", "minutes", "days", "bytes"))
+_SECONDS, _MINUTES, _DAYS, _BYTES = (
+    partial(_convert_to_unit, unit=unit) for unit in ("seconds", "minutes", "days", "bytes")
+)
 BY_NAME: Mapping[str, Rewrite] = {
     **dict.fromkeys(("--audit", "--class", "--combine", "--compression", "--consistency", "--criticality"), str.lower),
     **dict.fromkeys(("--detector", "--down-to", "--format", "--kind", "--month", "--outcome", "--purpose"), str.lower),
@@ -49,23 +51,23 @@ BY_NAME: Mapping[str, Rewrite] = {
     **dict.fromkeys(("--minutes", "--objective", "--operators-within"), _MINUTES),
     **dict.fromkeys(("--days", "--keep-days", "--keep-point-in-time", "--lock-days", "--max-age", "days"), _DAYS),
     **dict.fromkeys(("--max-message-bytes", "--offset"), _BYTES),
-    "milliseconds": partial(_in_unit, unit="ms"),
-    "percent": partial(_in_unit, unit="percent"),
+    "milliseconds": partial(_convert_to_unit, unit="ms"),
+    "percent": partial(_convert_to_unit, unit="percent"),
 }
 """These names mean the same in every verb."""
 BY_VERB: Mapping[tuple[str, str], Rewrite] = {
-    ("alert channels add", "--priority"): _priority,
+    ("alert channels add", "--priority"): _normalize_priority,
     ("backup policy set", "--schedule"): str.lower,
     ("bucket create", "--profile"): str.lower,
     ("bucket rules unset", "rules"): str.lower,
-    ("compliance retain", "period"): _keyword("none"),
+    ("compliance retain", "period"): _lowercase_keywords("none"),
     ("dev run", "--profile"): str.lower,
     ("dev up", "--profile"): str.lower,
     ("failover leader", "group"): str.lower,
     ("geo bucket", "--regions"): str.lower,
     ("geo bucket", "--rpo"): _SECONDS,
     ("heal list", "--cause"): str.lower,
-    ("heal pace", "rate"): _keyword("auto"),
+    ("heal pace", "rate"): _lowercase_keywords("auto"),
     ("layout show", "--profile"): str.lower,
     ("profile explain", "what"): str.lower,
     ("profile tier", "name"): str.lower,
@@ -76,11 +78,11 @@ BY_VERB: Mapping[tuple[str, str], Rewrite] = {
 def respelled(verb: str, parameter: Any, value: Any) -> Any:
     """Returns a value, or a list of them, as the verb expects it. Raises typer.BadParameter."""
     if isinstance(value, list | tuple):
-        return [respelled(verb, parameter, one) for one in value]
+        return [respelled(verb, parameter, element) for element in value]
     if type(value) is not str:
         return value
     if choices := parameter.type_descriptor.choices:
-        return spelled_as(value, (getattr(one, "value", one) for one in choices))
+        return spelled_as(value, (getattr(choice, "value", choice) for choice in choices))
     name = parameter.opts[0]
     try:
         value = BY_VERB.get((verb, name), BY_NAME.get(name, str))(value)

@@ -29,24 +29,26 @@ def suggestions(known: Sequence[str], words: Sequence[str], commands: Iterable[s
     typed = [word for word in words if not word.startswith("-")][:2]
     if not typed:
         return []
-    found = _near(tuple(known), typed, paths)
+    matches = _find_similar(tuple(known), typed, paths)
     if not known:
-        swapped = _near((), typed[::-1], paths) if len(typed) > 1 else []
+        swapped = _find_similar((), typed[::-1], paths) if len(typed) > 1 else []
         # A verb before its noun ("list buckets") comes first; a verb without one ("drain n2") comes last.
-        found = [path for path in swapped if len(path) > 1] or found or [p for p in paths if p[-1] == typed[0]]
-    return [" ".join(path) for path in found[:SUGGESTIONS_MAX]]
+        matches = [path for path in swapped if len(path) > 1] or matches or [p for p in paths if p[-1] == typed[0]]
+    return [" ".join(path) for path in matches[:SUGGESTIONS_MAX]]
 
 
-def _near(known: tuple[str, ...], words: Sequence[str], paths: Sequence[tuple[str, ...]]) -> list[tuple[str, ...]]:
+def _find_similar(
+    known: tuple[str, ...], words: Sequence[str], paths: Sequence[tuple[str, ...]]
+) -> list[tuple[str, ...]]:
     """Corrects the first word. Where the next word then fits too, only such commands are returned."""
     names = [path[-1] for path in paths if path[:-1] == known]
     word = words[0].lower()
-    alike = (
+    similar = (
         [name for name in names if name == word]
         or [name for name in SYNONYMS.get(word, ()) if name in names]
         or [name for name in names if name.startswith(word)]
         or get_close_matches(word, names, cutoff=LIKENESS_MIN)
     )
-    found = [(*known, name) for name in alike]
-    longer = [path for start in found for path in _near(start, words[1:], paths)] if words[1:] else []
-    return longer or found
+    matches = [(*known, name) for name in similar]
+    longer = [path for start in matches for path in _find_similar(start, words[1:], paths)] if words[1:] else []
+    return longer or matches

@@ -29,8 +29,8 @@ class Found:
 
 
 def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
-    """Returns the root command with equipped verbs. If `words` name a verb, the others are left out to save time."""
-    root = declared(_only(app, words))
+    """Returns the root command with shared options. If `words` name a verb, the others are left out to save time."""
+    root = declared(_prune_to_path(app, words))
     root.add_help_option = False  # `dwctl.cmdline.dispatch` shows the help
     for verb, command in verbs(root):
         command.add_help_option = False
@@ -41,7 +41,7 @@ def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
 
 def declared(app: typer.Typer) -> Any:
     """Returns the root command with only the options that the verbs' parameters stand for."""
-    return typer.main.get_command(_expanded(app))
+    return typer.main.get_command(_expand_parameters(app))
 
 
 def commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
@@ -64,7 +64,7 @@ def find(root: Any, words: Sequence[str]) -> Found:
 
 
 def spelled_out(words: Sequence[str]) -> Sequence[str]:
-    """Returns the words with the verb that may be left out. One plain word is more likely a verb that is mistyped."""
+    """Inserts the implied verb, as in `dwctl sql QUERY`. A single plain word is treated as a mistyped verb."""
     noun, first = [*words, "", ""][:2]
     if noun not in IMPLIED or first in {"--help", "-h"} or re.fullmatch(r"[a-z][a-z|-]*", first):
         return words
@@ -73,28 +73,28 @@ def spelled_out(words: Sequence[str]) -> Sequence[str]:
     return [noun, IMPLIED[noun], *words[1:]]
 
 
-def _only(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
+def _prune_to_path(app: typer.Typer, words: Sequence[str]) -> typer.Typer:
     if not words:
         return app
-    made = copy(app)
-    made.registered_commands = [one for one in app.registered_commands if _name(one) == words[0]]
-    made.registered_groups = [copy(one) for one in app.registered_groups if one.name == words[0]]
-    for group in made.registered_groups:
-        group.typer_instance = group.typer_instance and _only(group.typer_instance, words[1:])
-    return made if made.registered_commands or made.registered_groups else app
+    pruned = copy(app)
+    pruned.registered_commands = [entry for entry in app.registered_commands if _get_command_name(entry) == words[0]]
+    pruned.registered_groups = [copy(entry) for entry in app.registered_groups if entry.name == words[0]]
+    for group in pruned.registered_groups:
+        group.typer_instance = group.typer_instance and _prune_to_path(group.typer_instance, words[1:])
+    return pruned if pruned.registered_commands or pruned.registered_groups else app
 
 
-def _expanded(app: typer.Typer) -> typer.Typer:
-    made = copy(app)
-    made.registered_commands = [copy(one) for one in app.registered_commands]
-    made.registered_groups = [copy(one) for one in app.registered_groups]
-    for command in made.registered_commands:
+def _expand_parameters(app: typer.Typer) -> typer.Typer:
+    result = copy(app)
+    result.registered_commands = [copy(entry) for entry in app.registered_commands]
+    result.registered_groups = [copy(entry) for entry in app.registered_groups]
+    for command in result.registered_commands:
         if command.callback:
             command.callback = expanded(command.callback)
-    for group in made.registered_groups:
-        group.typer_instance = group.typer_instance and _expanded(group.typer_instance)
-    return made
+    for group in result.registered_groups:
+        group.typer_instance = group.typer_instance and _expand_parameters(group.typer_instance)
+    return result
 
 
-def _name(command: Any) -> str:
+def _get_command_name(command: Any) -> str:
     return str(command.name or typer.main.get_command_name(command.callback.__name__))

@@ -40,68 +40,71 @@ LEVEL_MAX = 19
 CompressionOption = Annotated[str, typer.Option(help="Compression of stored data: off, zstd, or zstd:LEVEL (1 to 19).")]
 
 
-def _nodes(client: AdminClient) -> Values:
-    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
-    return ((node.name, node.state) for node in found.nodes)
+def _list_nodes(client: AdminClient) -> Values:
+    reply = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+    return ((node.name, node.state) for node in reply.nodes)
 
 
-def _groups(client: AdminClient) -> Values:
-    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
-    return ((str(group.group), group.kind) for group in found.groups)
+def _list_groups(client: AdminClient) -> Values:
+    reply = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+    return ((str(group.group), group.kind) for group in reply.groups)
 
 
-def _devices(client: AdminClient) -> Values:
-    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
-    return ((device.id, device.path) for device in found.devices)
+def _list_devices(client: AdminClient) -> Values:
+    reply = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+    return ((device.id, device.path) for device in reply.devices)
 
 
 def _buckets(client: AdminClient) -> Values:
-    return ((one.name, "bucket") for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets)
+    return (
+        (bucket.name, "bucket")
+        for bucket in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    )
 
 
-def _users(client: AdminClient) -> Values:
-    return ((one.name, "user") for one in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users)
+def _list_users(client: AdminClient) -> Values:
+    return ((user.name, "user") for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users)
 
 
-def _jobs(client: AdminClient) -> Values:
-    found = client.ask(client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(over=True, limit=50))
-    return ((job.job, f"{job.kind}, {job.state}") for job in found.jobs)
+def _list_jobs(client: AdminClient) -> Values:
+    reply = client.ask(client.jobs.ListJobs, client.jobs_pb.ListJobsRequest(over=True, limit=50))
+    return ((job.job, f"{job.kind}, {job.state}") for job in reply.jobs)
 
 
-def _operators(client: AdminClient) -> Values:
-    found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
-    return ((one.name, one.role) for one in found.operators)
+def _list_operators(client: AdminClient) -> Values:
+    reply = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
+    return ((operator.name, operator.role) for operator in reply.operators)
 
 
-def _regions(client: AdminClient) -> Values:
-    found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
-    return ((one.name, "region") for one in found.regions)
+def _list_regions(client: AdminClient) -> Values:
+    reply = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
+    return ((region.name, "region") for region in reply.regions)
 
 
-def _settings(client: AdminClient) -> Values:
-    found = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
-    return ((one.name, one.value) for one in found.settings if not one.scope)
+def _list_settings(client: AdminClient) -> Values:
+    reply = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
+    return ((setting.name, setting.value) for setting in reply.settings if not setting.scope)
 
 
 def _channels(client: AdminClient) -> Values:
-    found = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
-    return ((one.name, one.kind) for one in found.channels)
+    reply = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
+    return ((channel.name, channel.kind) for channel in reply.channels)
 
 
 ASKING: dict[str, Callable[[AdminClient], Values]] = {
     "bucket": _buckets,
     "channel": _channels,
-    "device": _devices,
-    "group": _groups,
-    "job": _jobs,
-    "node": _nodes,
-    "operator": _operators,
-    "region": _regions,
-    "setting": _settings,
-    "shard": lambda client: (one for one in _groups(client) if one[1] not in {"control", "audit"}),
-    "user": _users,
+    "device": _list_devices,
+    "group": _list_groups,
+    "job": _list_jobs,
+    "node": _list_nodes,
+    "operator": _list_operators,
+    "region": _list_regions,
+    "setting": _list_settings,
+    "shard": lambda client: (group for group in _list_groups(client) if group[1] not in {"control", "audit"}),
+    "user": _list_users,
 }
-"""How each kind of value is asked for. A parameter that is named like a kind takes that kind."""
+"""The function that fetches each kind of value. A parameter named after a kind takes that kind."""
 _OTHER_NAMES = {"groups": "group", "owner": "user", "all-of": "node", "remove-node": "node", "remove-device": "device"}
 _BY_VERB = {
     ("alert channels remove", "name"): ("channel",),
@@ -121,8 +124,8 @@ _BY_VERB = {
     ("settings unset", "settings"): ("setting",),
     ("why", "thing"): ("node", "job", "bucket"),
 }
-_MAKING = frozenset({"add", "create", "init", "invite"})
-"""The name that these verbs take is a new one."""
+_CREATING_VERBS = frozenset({"add", "create", "init", "invite"})
+"""These verbs take a new name, so existing names are not offered."""
 
 
 def kinds_of(verb: str, parameter: str) -> tuple[str, ...]:
@@ -131,7 +134,7 @@ def kinds_of(verb: str, parameter: str) -> tuple[str, ...]:
         return _BY_VERB[verb, parameter]
     noun, *_, last = ["", *verb.split()][-2:]
     name = parameter.removeprefix("--")
-    kind = noun if parameter == "name" and last not in _MAKING else _OTHER_NAMES.get(name, name)
+    kind = noun if parameter == "name" and last not in _CREATING_VERBS else _OTHER_NAMES.get(name, name)
     return (kind,) if kind in ASKING or kind == "context" else ()
 
 
@@ -149,7 +152,7 @@ def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
 
 
 def parse_compression(text: str) -> int:
-    """A zstd level, 0 for none. Raises InvalidArgument."""
+    """Returns the zstd level, or 0 for no compression. Raises InvalidArgument."""
     name, _, level = text.partition(":")
     if text == "off":
         return 0
@@ -174,7 +177,7 @@ def _cache(cluster: ClusterContext, kinds: Sequence[str]) -> Path:
 
 
 def _refresh(cluster: ClusterContext, kinds: Sequence[str], cache: Path) -> None:
-    """Waits until the child has ended, which closes its end of the pipe, or until the limit."""
+    """Forks a child to refresh the cache, and waits up to LIMIT_SECONDS for it to exit and close the pipe."""
     ended, alive = os.pipe()
     if os.fork():
         os.close(alive)

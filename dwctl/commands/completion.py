@@ -1,4 +1,4 @@
-"""dwctl completion: what makes the tab key work in a shell. `dwctl.cmdline.completer` answers these scripts."""
+"""dwctl completion: prints shell completion scripts, which call `dwctl.cmdline.completer`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwctl.output import print_exact
 
 EXAMPLE = 'Example: eval "$(dwctl completion bash)"'
 VARIABLE = "_DWCTL_COMPLETE"
-"""The variable by which a script asks dwctl for what may follow."""
+"""The environment variable with which a script requests completions."""
 
 
 class Shell(Enum):

@@ -1,4 +1,4 @@
-"""The daemon on ports that fail on order or record what was not synced: for test clusters and drills.
+"""Runs the daemon with fault injection or recording of unsynced writes, for test clusters and drills.
 
     python -m dwd.testing.daemon run --config FILE [--faults RULES] [--hurry-alerts]
         [--record-unsynced DIR [--ignore-syncs PATH]]
@@ -61,7 +61,7 @@ def run(
     if hurry_alerts:
         ports = replace(ports, alert_rules=RuleSource(fast_rules))
     given = {"--config": config, "--faults": faults, "--record-unsynced": record_unsynced}
-    passed = [*given.items(), *(("--ignore-syncs", one) for one in ignore_syncs or ())]
+    passed = [*given.items(), *(("--ignore-syncs", directory) for directory in ignore_syncs or ())]
     module = ("dwd.testing.daemon", "device", *(f"{name}={path}" for name, path in passed if path is not None))
     sys.exit(run_daemon(settings, replace(ports, device_module=module)))
 

@@ -1,4 +1,4 @@
-"""The errors that the fakes of the file port raise, as the operating system would have them."""
+"""Builds the operating system errors that the fake file systems raise."""
 
 from __future__ import annotations
 

@@ -19,14 +19,16 @@ WINDOW_SECONDS = 30
 def fast_rules() -> tuple[Rule, ...]:
     """Returns rules that do not wait. Their signals, thresholds and all else are as shipped."""
     return tuple(
-        replace(rule, condition=_short(rule.condition), for_seconds=0, clear_seconds=0) for rule in all_rules()
+        replace(rule, condition=_shorten_windows(rule.condition), for_seconds=0, clear_seconds=0)
+        for rule in all_rules()
     )
 
 
-def _short(part: T) -> T:
-    """Cuts the window of every query in a condition. An anomaly's window is the step of its past, and stays.
+def _shorten_windows(part: T) -> T:
+    """Shortens the window of every query in a condition.
 
-    So does the window of starts, for a busy machine cannot start a daemon so often in a short one.
+    Anomaly windows are unchanged, because they are the step of the history. So is the window of daemon starts, because
+    a busy machine cannot restart a daemon often enough in a shorter one.
     """
     if part is STARTS:
         return part
@@ -34,4 +36,4 @@ def _short(part: T) -> T:
         return replace(part, window_seconds=min(part.window_seconds, WINDOW_SECONDS))
     if not is_dataclass(part) or isinstance(part, Anomaly | type):
         return part
-    return replace(part, **{one.name: _short(getattr(part, one.name)) for one in fields(part)})
+    return replace(part, **{field.name: _shorten_windows(getattr(part, field.name)) for field in fields(part)})

@@ -28,9 +28,9 @@ Link = tuple[NodeId, NodeId]
 
 
 class FaultProxy:
-    """Implements `Directory` over another one. Owned by the event loop it is first asked on.
+    """Wraps a `Directory` so that its addresses lead through the proxy. It belongs to the first event loop to use it.
 
-    `is_cut(source, target)` and `delay_seconds(source, target)` are asked for every piece that passes.
+    `is_cut(source, target)` and `delay_seconds(source, target)` are called for every chunk of data.
     """
 
     def __init__(
@@ -46,7 +46,7 @@ class FaultProxy:
         self._is_cut = is_cut
         self._delay_seconds = delay_seconds
         self._places: dict[tuple[NodeId, int], tuple[str, int]] = {}
-        self._tasks = Tasks("rpc.relay", _failed)
+        self._tasks = Tasks("rpc.relay", _log_failure)
 
     def address(self, node_id: NodeId) -> str:
         """Returns the address of a local listener that forwards to the node. Raises NotFound."""
@@ -72,9 +72,9 @@ class FaultProxy:
         with listener:
             while True:
                 accepted, _ = await loop.sock_accept(listener)
-                _ = self._tasks.spawn(self._pass_on(accepted, target, port), name=f"with-{target:x}")
+                _ = self._tasks.spawn(self._forward_connection(accepted, target, port), name=f"with-{target:x}")
 
-    async def _pass_on(self, accepted: socket.socket, target: NodeId, port: int) -> None:
+    async def _forward_connection(self, accepted: socket.socket, target: NodeId, port: int) -> None:
         reader, writer = await asyncio.open_connection(sock=accepted)
         with closing(writer):
             host, _, grpc_port = self._directory.address(target).rpartition(":")
@@ -88,5 +88,5 @@ class FaultProxy:
             await asyncio.sleep(POLL_SECONDS)
 
 
-def _failed(name: str, error: BaseException) -> None:
+def _log_failure(name: str, error: BaseException) -> None:
     _log.error("relaying failed", task=name, exc_info=error)

@@ -1,4 +1,4 @@
-"""Faults on order, for tests on development clusters: `python -m dwd.testing.daemon run --faults FILE`.
+"""Injects faults into development clusters: `python -m dwd.testing.daemon run --faults FILE`.
 
 They are refused on a node that listens beyond loopback.
 
@@ -48,7 +48,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Rules:
-    """What FILE says."""
+    """The parsed contents of the fault rules file."""
 
     cut: frozenset[Link] = frozenset()
     delay_ms: Mapping[Link, float] = field(default_factory=dict)
@@ -96,7 +96,7 @@ class SlowFragments(LocalFragments):
 
 
 class SkewedClock:
-    """Durations are the inner clock's; `offset_ms` is added to what people read. Set it at any time."""
+    """A clock that adds `offset_ms`, which may change at any time, to wall time. Monotonic time is unchanged."""
 
     def __init__(self, inner: Clock) -> None:
         self._inner = inner
@@ -110,10 +110,10 @@ class SkewedClock:
 
 
 class Faults:
-    """The faults of one daemon, which is `node`. They follow FILE while the node's ways to others are open."""
+    """Injects faults into the daemon of `node`. It watches the rules file while `ways` or `following` is active."""
 
     def __init__(self, path: Path, settings: Settings, node: NodeId, clock: Clock) -> None:
-        """Raises InvalidArgument on a node that others could reach, and for a FILE that makes no sense."""
+        """Raises InvalidArgument if the node listens beyond loopback, or if the rules file is invalid."""
         listeners = (settings.listen.grpc, settings.listen.s3, settings.listen.admin, settings.advertise)
         if not all(address.is_loopback for address in listeners):
             raise InvalidArgument(
@@ -126,13 +126,13 @@ class Faults:
         self._node = node
         self._files: FaultyFiles | None = None
         self._vfs: FullVfs | None = None
-        self._seen = _version(path)
+        self._seen = _read_file_version(path)
         self._rules = load_rules(path)
         self._relay: FaultProxy
-        self._obey()
+        self._apply_rules()
 
     def ports(self, disk: Disk) -> Ports:
-        """Returns what the node touches the world through: `disk` and everything else, each with its faults."""
+        """Returns the node's disk, clock, network and device interfaces with fault injection added."""
         return Ports(
             disk=self.on(disk),
             clock=self.clock,
@@ -142,15 +142,15 @@ class Faults:
         )
 
     def on(self, disk: Disk) -> Disk:
-        """The disk, with files and databases that can be told to be full."""
+        """Wraps the disk so that its files and databases can simulate being full."""
         self._files = FaultyFiles(disk.files)
         self._vfs = FullVfs(lambda: self._node in self._rules.full, base=disk.vfs)
-        self._obey()
+        self._apply_rules()
         return replace(disk, files=self._files, vfs=FULL_VFS, holder=(disk.holder, self._vfs))
 
     @asynccontextmanager
     async def ways(self, own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
-        """Lead every connection through a relay, and follow FILE meanwhile."""
+        """Routes every connection through a fault proxy, and watches the rules file meanwhile."""
         _log.warning("faults are injected here: this is a test", rules=str(self._path))
         relay = self._relay = self.relay(own, directory)
         async with self.following():
@@ -161,7 +161,7 @@ class Faults:
 
     @asynccontextmanager
     async def following(self) -> AsyncIterator[None]:
-        async with Tasks("faults", _failed) as tasks:
+        async with Tasks("faults", _log_failure) as tasks:
             _ = tasks.spawn(self.run(), name="rules")
             yield
 
@@ -177,14 +177,14 @@ class Faults:
         )
 
     def fragments(self) -> LocalFragments:
-        """The node's devices, which can be told to be slow."""
+        """Returns access to the node's devices, with the configured delay."""
         return SlowFragments(self.clock, lambda: self._rules.slow_ms.get(self._node, 0.0) / 1000)
 
     async def run(self) -> None:
-        """Follow FILE until cancelled."""
+        """Reloads the rules file whenever it changes, until cancelled."""
         while True:
             await asyncio.sleep(POLL_SECONDS)
-            version = _version(self._path)
+            version = _read_file_version(self._path)
             if version == self._seen:
                 continue
             self._seen = version
@@ -193,10 +193,10 @@ class Faults:
             except InvalidArgument as error:
                 _log.error("the fault rules stay as they were", error=error.message)
             else:
-                self._obey()
+                self._apply_rules()
 
-    def _obey(self) -> None:
-        """Set what is not asked for every time."""
+    def _apply_rules(self) -> None:
+        """Applies the rules that are not looked up on each operation."""
         self.clock.offset_ms = self._rules.clock_ms.get(self._node, 0)
         if self._files is not None:
             self._files.space_bytes = 0 if self._node in self._rules.full else None
@@ -205,7 +205,7 @@ class Faults:
 
 
 def load_rules(path: Path) -> Rules:
-    """Raises InvalidArgument; without a file nothing is wrong anywhere."""
+    """Reads the rules file. A missing file means no faults. Raises InvalidArgument."""
     try:
         document = json.loads(path.read_bytes())
         return Rules(
@@ -223,7 +223,7 @@ def load_rules(path: Path) -> Rules:
         raise InvalidArgument("node.faults_malformed", f"{path} holds no fault rules: {error}") from error
 
 
-def _failed(name: str, error: BaseException) -> None:
+def _log_failure(name: str, error: BaseException) -> None:
     _log.error("following the fault rules failed", task=name, exc_info=error)
 
 
@@ -231,7 +231,7 @@ def _node(text: str) -> NodeId:
     return NodeId(parse_hex_id(text))
 
 
-def _version(path: Path) -> tuple[int, int, int]:
+def _read_file_version(path: Path) -> tuple[int, int, int]:
     try:
         stat = path.stat()
     except OSError:

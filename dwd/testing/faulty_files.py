@@ -22,22 +22,22 @@ class FaultyFiles:
         self.space_bytes: int | None = None
         """Bytes that may still be written or allocated before NoSpace; None: no limit."""
         self.steps: int | None = None
-        """Changing operations that may still be done. The one after them is done in part, then nothing works."""
+        """The number of mutations left before a simulated crash. The next one is partial, and all later ones fail."""
         self.dead = False
         self.sync_fails = False
         self.failing_writes = 0
         """How many of the next writes fail, half done."""
         self.read_fails = False
         self.failing_ranges: dict[Path, tuple[int, int]] = {}
-        """Sectors that cannot be read: offsets from, to."""
+        """The start and end offsets of unreadable data, by path."""
         self.read_only = False
-        """The file system was remounted: reads go on."""
+        """Simulates a file system that was remounted read-only."""
         self.lacks_descriptors = False
-        """Nothing more can be opened, directories included; what is open goes on."""
+        """Simulates running out of file descriptors. Files that are already open keep working."""
         self.before_sync: Callable[[], None] | None = None
-        """Called before every sync of a file: wait in it for a slow device."""
+        """Called before every file sync. Sleep in it to simulate a slow device."""
         self.read_flips: dict[Path, dict[int, int]] = {}
-        """Masks by path and offset, applied to what is read."""
+        """XOR masks applied to the data read, by path and offset."""
 
     def open(self, path: Path, *, create: bool = False, writable: bool = True) -> File:
         self.check()
@@ -99,7 +99,7 @@ class FaultyFiles:
             raise failed("the machine stopped")
 
     def step(self) -> None:
-        """Count a changing operation. Raises StorageFailed when it is one too many."""
+        """Counts one mutation. Raises StorageFailed once `steps` is used up."""
         self.check()
         if self.read_only:
             raise refused("writing")
@@ -110,7 +110,7 @@ class FaultyFiles:
             self.steps -= 1
 
     def take_space(self, growth: int) -> int:
-        """How much of `growth` fits; the rest is to be refused."""
+        """Consumes up to `growth` bytes of free space, and returns how many fit."""
         if self.space_bytes is None:
             return growth
         taken = min(growth, self.space_bytes)
@@ -151,9 +151,9 @@ class _FaultyFile:
         if self._files.read_fails or (offset < end and begin < offset + length):
             raise failed(f"reading {self._path}")
         content = bytearray(self._inner.read_at(offset, length))
-        for at, mask in self._files.read_flips.get(self._path, {}).items():
-            if offset <= at < offset + len(content):
-                content[at - offset] ^= mask
+        for position, mask in self._files.read_flips.get(self._path, {}).items():
+            if offset <= position < offset + len(content):
+                content[position - offset] ^= mask
         return bytes(content)
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:

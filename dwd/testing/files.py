@@ -26,7 +26,7 @@ class MemoryFiles:
     def __init__(self, *, capacity_bytes: int = GIB) -> None:
         self.lock = threading.RLock()
         self.life = 0
-        """Rises with every crash; files opened in an earlier life refuse everything."""
+        """Increases with every crash. Files opened before a crash reject all operations."""
         self.capacity_bytes = capacity_bytes
         self.loses_next_sync = False
         """The next sync fails as on Linux: its writes never reach the device, but are read until `drop_cache`."""
@@ -49,7 +49,7 @@ class MemoryFiles:
 
     def read(self, path: Path) -> bytes:
         with self.lock:
-            return bytes(self._inode(path).seen)
+            return bytes(self._get_inode(path).seen)
 
     def write_durably(self, path: Path, content: Buffer) -> None:
         write_durably(self, path, content)
@@ -70,12 +70,12 @@ class MemoryFiles:
 
     def remove(self, path: Path) -> None:
         with self.lock:
-            _ = self._inode(path)
+            _ = self._get_inode(path)
             self._change(NameChange(directories=frozenset({path.parent}), unlinks=(path,)))
 
     def rename(self, source: Path, target: Path) -> None:
         with self.lock:
-            inode = self._inode(source)
+            inode = self._get_inode(source)
             self._check_directory(target.parent)
             parents = frozenset({source.parent, target.parent})
             self._change(NameChange(directories=parents, links=((target, inode),), unlinks=(source,)))
@@ -83,13 +83,13 @@ class MemoryFiles:
     def sync_directory(self, path: Path) -> None:
         with self.lock:
             self._check_directory(path)
-            kept: list[NameChange] = []
+            pending: list[NameChange] = []
             for change in self._changes:
                 if path in change.directories:
                     apply_names(self._durable_names, change)
                 else:
-                    kept.append(change)
-            self._changes = kept
+                    pending.append(change)
+            self._changes = pending
 
     def free_bytes(self, path: Path) -> tuple[int, int]:
         del path
@@ -104,20 +104,20 @@ class MemoryFiles:
             return sum(len(inode.seen) for inode in {id(i): i for i in self._names.values()}.values())
 
     def flip(self, path: Path, offset: int, mask: int = 1) -> None:
-        """Rot: change bits of one byte, on the device and in what is read."""
+        """Simulates bit rot by flipping bits of one byte, both on the device and in the cache."""
         with self.lock:
-            inode = self._inode(path)
+            inode = self._get_inode(path)
             for content in (inode.seen, inode.durable):
                 if offset < len(content):
                     content[offset] ^= mask
 
     def process_crash(self) -> None:
-        """The process died, the machine did not: everything written is still seen, open files are gone."""
+        """Simulates a process crash: all writes remain visible, and open files become invalid."""
         with self.lock:
             self.life += 1
 
     def power_loss(self, rng: Rng) -> None:
-        """Everything not synced is lost, or not, or in part. Open files are gone."""
+        """Simulates a power failure: unsynced changes are randomly lost, and open files become invalid."""
         with self.lock:
             self.life += 1
             for change in self._changes:
@@ -137,7 +137,7 @@ class MemoryFiles:
     def is_linked(self, inode: Inode) -> bool:
         return any(named is inode for named in self._names.values())
 
-    def _inode(self, path: Path) -> Inode:
+    def _get_inode(self, path: Path) -> Inode:
         inode = self._names.get(path)
         if inode is None:
             raise missing(path)
@@ -151,7 +151,7 @@ class MemoryFiles:
 class _MemoryFile:
     def __init__(self, files: MemoryFiles, inode: Inode, path: Path) -> None:
         self._files = files
-        self._inode = inode
+        self._get_inode = inode
         self._path = path
         self._life = files.life
         self._closed = False
@@ -163,14 +163,14 @@ class _MemoryFile:
             self._reserve(offset + len(content))
             if content:
                 change = Write(offset=offset, content=content)
-                apply_content(self._inode.seen, change)
-                self._inode.unsynced.append(change)
+                apply_content(self._get_inode.seen, change)
+                self._get_inode.unsynced.append(change)
         return len(content)
 
     def read_at(self, offset: int, length: int) -> bytes:
         with self._files.lock:
             self._check()
-            return bytes(self._inode.seen[offset : offset + length])
+            return bytes(self._get_inode.seen[offset : offset + length])
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         return all_or_none(self, offset, length)
@@ -178,7 +178,7 @@ class _MemoryFile:
     def sync(self) -> None:
         with self._files.lock:
             self._check()
-            inode = self._inode
+            inode = self._get_inode
             if self._files.loses_next_sync:
                 self._files.loses_next_sync, inode.has_lost_pages = False, True
                 inode.unsynced = [change for change in inode.unsynced if isinstance(change, Resize)]
@@ -192,7 +192,7 @@ class _MemoryFile:
     def allocate(self, length: int) -> None:
         with self._files.lock:
             self._check()
-            if length > len(self._inode.seen):
+            if length > len(self._get_inode.seen):
                 self._reserve(length)
                 self._resize(length)
 
@@ -205,30 +205,30 @@ class _MemoryFile:
     def size(self) -> int:
         with self._files.lock:
             self._check()
-            return len(self._inode.seen)
+            return len(self._get_inode.seen)
 
     def drop_cache(self, offset: int, length: int) -> None:
         del offset, length
         with self._files.lock:
-            inode = self._inode
+            inode = self._get_inode
             if inode.has_lost_pages:
                 inode.seen, inode.has_lost_pages = bytearray(inode.durable), False
                 for change in inode.unsynced:
                     apply_content(inode.seen, change)
 
     def bypass_cache(self) -> None:
-        """There is none."""
+        """Does nothing, because there is no cache to bypass."""
 
     def close(self) -> None:
         self._closed = True
 
     def _resize(self, length: int) -> None:
         change = Resize(length=length)
-        apply_content(self._inode.seen, change)
-        self._inode.unsynced.append(change)
+        apply_content(self._get_inode.seen, change)
+        self._get_inode.unsynced.append(change)
 
     def _reserve(self, end: int) -> None:
-        growth = end - len(self._inode.seen)
+        growth = end - len(self._get_inode.seen)
         if growth > 0 and self._files.used_bytes() + growth > self._files.capacity_bytes:
             raise NoSpace("storage.no_space", f"no space left while writing {self._path}", errno="ENOSPC")
 
@@ -238,7 +238,7 @@ class _MemoryFile:
 
 
 def all_or_none(file: File, offset: int, length: int) -> bytes | None:
-    """Read as `File.read_cached` does where everything is cached."""
+    """Implements `File.read_cached` for a fully cached file: returns the whole range or None."""
     try:
         content = file.read_at(offset, length)
     except DwError:

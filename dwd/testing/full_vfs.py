@@ -1,4 +1,4 @@
-"""SQLite on a disk that can be told to be full: an APSW VFS over another one. For tests on development clusters.
+"""Simulates a full disk for SQLite by wrapping another APSW VFS. It is for tests on development clusters.
 
 As on a real disk, what a file already has may be written over: only growth is refused.
 """
@@ -16,7 +16,7 @@ FULL_VFS = "dwd-full"
 
 
 class FullVfs(apsw.VFS):
-    """Registered under `name` while it lives. `base` is the VFS that does the work, empty for the system's."""
+    """A VFS registered as `name` while it exists. It wraps the VFS `base`, or the default if that is empty."""
 
     def __init__(self, is_full: Callable[[], bool], name: str = FULL_VFS, *, base: str = "") -> None:
         self._is_full = is_full

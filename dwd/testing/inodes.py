@@ -1,4 +1,4 @@
-"""What a file system that may lose power is made of: contents and names, seen and durable, and the changes between."""
+"""Models the visible and durable state of files and directory entries, to simulate power loss."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Inode:
 
 @frozen
 class NameChange:
-    """One atomic change of names: `links` appear, `unlinks` go."""
+    """An atomic directory change that adds `links` and removes `unlinks`."""
 
     directories: frozenset[Path]
     links: tuple[tuple[Path, Inode], ...] = ()
@@ -62,16 +62,16 @@ def apply_content(content: bytearray, change: Write | Resize) -> None:
 
 
 def after_power_loss(inode: Inode, rng: Rng) -> bytearray:
-    """The durable content, plus by one of four moods none, all, a prefix or any sectors of the unsynced changes."""
+    """Returns the durable content plus, at random, none, all, a prefix or a subset of the unsynced sectors."""
     content = bytearray(inode.durable)
-    mood = rng.below(4)
+    mode = rng.below(4)
     pieces = [piece for change in inode.unsynced for piece in sectors(change)]
-    if mood == 0:
+    if mode == 0:
         return content
-    if mood == 2:
+    if mode == 2:
         pieces = pieces[: rng.below(len(pieces) + 1)]
     for piece in pieces:
-        if mood != 3 or rng.below(2):
+        if mode != 3 or rng.below(2):
             apply_content(content, piece)
     return content
 

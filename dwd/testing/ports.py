@@ -1,4 +1,4 @@
-"""Ports of a node (`dwd.node.ports`) that record what was not synced, or fail as a file of rules says."""
+"""Builds I/O interfaces (`dwd.node.ports`) that record unsynced writes or inject faults from a rules file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ from dwd.testing.recording_vfs import RECORDING_VFS, RecordingVfs
 
 
 def recording_disk(settings: Settings, directory: Path, *, ignoring: Sequence[Path] = ()) -> Disk:
-    """Record everything below the data directory and the devices in `directory`, which must be empty and lie outside.
+    """Returns a disk that logs unsynced writes to the data directory and devices. The log goes to `directory`, which
+    must be empty and outside them.
 
     Syncs at or below `ignoring` are ignored, as by a disk that lies.
     """
@@ -31,8 +32,11 @@ def recording_disk(settings: Settings, directory: Path, *, ignoring: Sequence[Pa
 
 
 def faulty_ports(settings: Settings, rules: Path, disk: Disk) -> Ports:
-    """Returns ports that obey the file `rules`. Raises InvalidArgument beyond loopback, NotFound for no node yet."""
-    return _faults(settings, rules).ports(disk)
+    """Returns ports that inject the faults in the file `rules`.
+
+    Raises InvalidArgument if the node listens beyond loopback, and NotFound if it has no identity yet.
+    """
+    return _create_faults(settings, rules).ports(disk)
 
 
 @asynccontextmanager
@@ -46,13 +50,13 @@ async def device_ports(
             own = stack.enter_context(of_child(undo, hex_id(config.marker.device)))
             ports = Ports(disk=recording_disk(settings, own, ignoring=ignoring))
         if rules is not None:
-            faults = _faults(settings, rules)
+            faults = _create_faults(settings, rules)
             ports = faults.ports(ports.disk)
             await stack.enter_async_context(faults.following())
         yield ProcessPorts(files=ports.disk.files, vfs=ports.disk.vfs, clock=ports.clock, fragments=ports.fragments)
 
 
-def _faults(settings: Settings, rules: Path) -> Faults:
+def _create_faults(settings: Settings, rules: Path) -> Faults:
     clock = SystemClock()
     node = identities.load(paths_of(settings).identity, clock=clock, although_expired=True).node_id
     return Faults(rules, settings, node, clock)

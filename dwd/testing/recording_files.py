@@ -1,4 +1,4 @@
-"""The file port on the operating system in recording mode: see dwd.runtime.undo_log for what that is for."""
+"""Records file operations in an undo log (`dwd.runtime.undo_log`), so that tests can simulate power loss."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from dwd.runtime.undo_log import FileUndo, UndoLog
 
 
 class RecordingFiles:
-    """OsFiles that remember how to take back what was not synced. Only for tests of power loss."""
+    """Wraps OsFiles and records how to undo unsynced changes. Use it only to test power loss."""
 
     def __init__(self, undo: UndoLog) -> None:
         self._undo = undo

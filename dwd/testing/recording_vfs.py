@@ -1,4 +1,4 @@
-"""SQLite's files in recording mode: an APSW VFS over the default one that feeds the same undo log as the file port.
+"""Wraps SQLite's default VFS to record changes in the same undo log as `RecordingFiles`.
 
 Open databases with `vfs=RECORDING_VFS` after making one `RecordingVfs` and keeping it. Only for tests of power loss.
 The shared memory of WAL mode is not recorded: SQLite rebuilds it after a crash.
@@ -18,7 +18,7 @@ _DIRECTORY_SYNCED = apsw.SQLITE_OPEN_MAIN_JOURNAL | apsw.SQLITE_OPEN_SUPER_JOURN
 
 
 class RecordingVfs(apsw.VFS):
-    """Registered under `name` while it lives. `base` is the VFS that does the work, empty for the system's."""
+    """A VFS registered as `name` while it exists. It wraps the VFS `base`, or the default if that is empty."""
 
     def __init__(self, undo: UndoLog, name: str = RECORDING_VFS, *, base: str = "") -> None:
         self._undo = undo

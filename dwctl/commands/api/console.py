@@ -38,7 +38,7 @@ def console(
     via = via.removesuffix("/")
     if via and not is_origin(via):
         raise InvalidArgument("console.via", f"invalid origin: {via[:80]!r}", hint="use the form http://localhost:8490")
-    with _client_of(node, client) as chosen:
+    with _connect_to_node(node, client) as chosen:
         link = chosen.change(chosen.console.CreateLink, chosen.console_pb.CreateLinkRequest())
     url = (via or link.origin) + link.path
     sink.value(
@@ -61,17 +61,17 @@ def needs_tunnel(url: str) -> bool:
     return parts.scheme == "http" and not _LOOPBACK.fullmatch(parts.hostname or "")
 
 
-def _client_of(node: str, client: Client) -> AbstractContextManager[Client]:
+def _connect_to_node(node: str, client: Client) -> AbstractContextManager[Client]:
     """Connects to the chosen node, because a link is valid only on the node that issued it. Raises NotFound."""
     if not node or (cluster := client.cluster) is None:
         return nullcontext(client)
     known = cluster.nodes
-    if cluster.token is None and not any(node in {one.name, one.id} for one in known):
+    if cluster.token is None and not any(node in {entry.name, entry.id} for entry in known):
         known = tuple(
-            NodeEntry(id=one.id, name=one.name, grpc=one.grpc, s3="", admin="", data_dir="")
-            for one in cluster_status(client).nodes
+            NodeEntry(id=entry.id, name=entry.name, grpc=entry.grpc, s3="", admin="", data_dir="")
+            for entry in cluster_status(client).nodes
         )
-    if found := tuple(one for one in known if node in {one.name, one.id}):
-        return connected(replace(cluster, nodes=found))
-    hint = f"use one of: {first_few([one.name for one in known], 10)}"
+    if matches := tuple(entry for entry in known if node in {entry.name, entry.id}):
+        return connected(replace(cluster, nodes=matches))
+    hint = f"use one of: {first_few([entry.name for entry in known], 10)}"
     raise NotFound("console.node", f"this context has no node {node[:80]!r}", hint=hint)

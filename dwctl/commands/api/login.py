@@ -41,10 +41,10 @@ def login(
     if Path(name).name != name or name.startswith("."):
         raise InvalidArgument("login.name", f"invalid context name: {name[:80]!r}", hint="use letters and digits")
     post = partial(console_client.post, origin, console_client.client_tls(ca_file))
-    begun = post({"provider": provider})
-    page = begun.get("verification_uri_complete") or begun.get("verification_uri")
-    Output().note(f"Open {page} in a browser, and confirm the code {begun.get('user_code')}")
-    granted, folder = _wait(post, begun), contexts.state_home() / "logins" / name
+    flow = post({"provider": provider})
+    page = flow.get("verification_uri_complete") or flow.get("verification_uri")
+    Output().note(f"Open {page} in a browser, and confirm the code {flow.get('user_code')}")
+    granted, folder = _wait_for_sign_in(post, flow), contexts.state_home() / "logins" / name
     with tempfile.TemporaryDirectory() as scratch:
         _ = (authority := Path(scratch, "authority.pem")).write_text(str(granted.get("authority")))
         who = log_in([str(granted.get("grpc"))], authority, str(granted["token"]), folder)
@@ -56,14 +56,16 @@ def login(
     warn_of_override()
 
 
-def _wait(post: Callable[[dict[str, str]], Mapping[str, Any]], begun: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Polls until the person has signed in. A node or provider that is away for a moment does not end it."""
-    interval = _seconds(begun.get("interval"), INTERVAL_SECONDS)
-    deadline, last = time.monotonic() + _seconds(begun.get("expires_in"), WAIT_SECONDS_MAX), ""
+def _wait_for_sign_in(
+    post: Callable[[dict[str, str]], Mapping[str, Any]], flow: Mapping[str, Any]
+) -> Mapping[str, Any]:
+    """Polls until the user has signed in, and tolerates brief outages of the node or provider."""
+    interval = _clamp_seconds(flow.get("interval"), INTERVAL_SECONDS)
+    deadline, last = time.monotonic() + _clamp_seconds(flow.get("expires_in"), WAIT_SECONDS_MAX), ""
     while time.monotonic() + interval < deadline:
         time.sleep(interval)
         try:
-            answer, last = post({name: str(begun.get(name)) for name in ("provider", "handle")}), ""
+            answer, last = post({name: str(flow.get(name)) for name in ("provider", "handle")}), ""
         except Unavailable as error:
             last = f": {error.message}"
             continue
@@ -73,5 +75,5 @@ def _wait(post: Callable[[dict[str, str]], Mapping[str, Any]], begun: Mapping[st
     raise DeadlineExceeded("login.expired", f"the code was not confirmed in time{last}", hint="run the command again")
 
 
-def _seconds(given: object, default: int) -> int:
+def _clamp_seconds(given: object, default: int) -> int:
     return min(max(given, 1), WAIT_SECONDS_MAX) if isinstance(given, int) else default

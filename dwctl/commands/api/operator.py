@@ -1,4 +1,4 @@
-"""dwctl operator: who may operate the cluster, and as what."""
+"""dwctl operator: manages operators and their roles."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def add(
 
     The private key is generated on this machine and is not sent to the cluster, which signs the certificate.
     """
-    key = _key(out)
+    key = _ensure_key(out)
     with admin(context) as client:
         request = client.operators_pb.AddOperatorRequest(
             name=name, role=role.value, certificate_request=certificate_request(key), buckets=bucket
@@ -76,20 +76,20 @@ def add(
                 error.code, error.message, hint="rerun the same command; it reuses the generated key"
             ) from error
         except Exception:
-            _give_up(out)
+            _discard_key(out)
             raise
         if bucket and not issued.operator.buckets:  # a daemon of an earlier release ignores the field
             client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-            _give_up(out)
+            _discard_key(out)
             message = f"the node does not support bucket scopes, so the new operator {name} was revoked"
             raise VersionRefused("operator.scope", message, hint="upgrade every node first")
     _write_context(out, issued)
-    found = issued.operator
+    operator = issued.operator
     sink.value(
-        {"directory": str(out), **as_document(found)},
+        {"directory": str(out), **as_document(operator)},
         (
-            f"added operator {found.name} as {_role(found)}; the certificate is valid until "
-            f"{when(found.ends_unix_ms)}, and dwctl renews it automatically\nnext: give {out} to {found.name}, "
+            f"added operator {operator.name} as {_format_role(operator)}; the certificate is valid until "
+            f"{when(operator.ends_unix_ms)}, and dwctl renews it automatically\nnext: give {out} to {operator.name}, "
             f"who then runs: dwctl context use {shell_word(out)}"
         ),
     )
@@ -98,7 +98,7 @@ def add(
 @app.command("list", epilog="Example: dwctl operator list --json")
 def list_(client: Client, sink: Output) -> None:
     """List operators with their roles and certificate expiry."""
-    found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
+    reply = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
     columns = (
         "name",
         "role",
@@ -108,13 +108,21 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="added by", rank=1),
     )
     rows = (
-        (o.name, _role(o), o.state, _left(o, found.now_unix_ms), when(o.ends_unix_ms)[:10], o.added_by)
-        for o in found.operators
+        (
+            o.name,
+            _format_role(o),
+            o.state,
+            _format_time_left(o, reply.now_unix_ms),
+            when(o.ends_unix_ms)[:10],
+            o.added_by,
+        )
+        for o in reply.operators
     )
     sink.table(
-        table("operators", columns, rows), {"operators": [_document(o, found.now_unix_ms) for o in found.operators]}
+        table("operators", columns, rows),
+        {"operators": [_build_document(o, reply.now_unix_ms) for o in reply.operators]},
     )
-    if not found.known:
+    if not reply.known:
         sink.note("the cluster does not track operators yet; they are listed once every node runs a release that does")
 
 
@@ -122,17 +130,17 @@ def list_(client: Client, sink: Output) -> None:
 def show(sink: Output, name: NameArgument, context: ContextOption = None) -> None:
     """Show an operator's role, state, certificate expiry and creator."""
     with admin(context) as client:
-        found = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
-    one = next((o for o in found.operators if o.name == name), None)
-    if one is None:
+        reply = client.ask(client.operators.ListOperators, client.operators_pb.ListOperatorsRequest())
+    operator = next((o for o in reply.operators if o.name == name), None)
+    if operator is None:
         raise NotFound("operator.not_found", f"operator {name!r} not found", hint="run `dwctl operator list`")
     sink.value(
-        _document(one, found.now_unix_ms),
-        f"operator {one.name}\n  role         {_role(one)}\n  state        {one.state}\n"
-        f"  certificate  until {when(one.ends_unix_ms)} ({_left(one, found.now_unix_ms)})\n"
-        f"  key          {one.key or 'not known yet'}\n"
-        f"  added        {when(one.created_unix_ms)} by {one.added_by}"
-        + (f"\n  revoked      {when(one.changed_unix_ms)}" if one.state == "revoked" else ""),
+        _build_document(operator, reply.now_unix_ms),
+        f"operator {operator.name}\n  role         {_format_role(operator)}\n  state        {operator.state}\n"
+        f"  certificate  until {when(operator.ends_unix_ms)} ({_format_time_left(operator, reply.now_unix_ms)})\n"
+        f"  key          {operator.key or 'not known yet'}\n"
+        f"  added        {when(operator.created_unix_ms)} by {operator.added_by}"
+        + (f"\n  revoked      {when(operator.changed_unix_ms)}" if operator.state == "revoked" else ""),
     )
 
 
@@ -143,8 +151,10 @@ def renew_(client: Client, sink: Output) -> None:
     if cluster is None:
         raise InvariantViolation("a connected client must have a context")
     issued = renew(client, cluster, read_credentials(cluster), seconds=RENEW_SECONDS)
-    found = issued.operator
-    sink.value(as_document(found), f"the certificate of {found.name} is valid until {when(found.ends_unix_ms)}")
+    operator = issued.operator
+    sink.value(
+        as_document(operator), f"the certificate of {operator.name} is valid until {when(operator.ends_unix_ms)}"
+    )
 
 
 @app.command(epilog="Example: dwctl operator revoke ann --yes")
@@ -154,26 +164,26 @@ def revoke(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     Requests in progress are stopped too. The last admin cannot be revoked.
     """
     confirm(f"Revoke all access for operator {name}?", yes=yes, name=name)
-    found = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-    sink.value(as_document(found), revoked(f"revoked operator {name}; requests in progress stop within seconds"))
+    operator = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
+    sink.value(as_document(operator), revoked(f"revoked operator {name}; requests in progress stop within seconds"))
 
 
-def _role(found: operators_pb2.OperatorInfo) -> str:
-    return f"{found.role} of {', '.join(found.buckets)}" if found.buckets else found.role
+def _format_role(operator: operators_pb2.OperatorInfo) -> str:
+    return f"{operator.role} of {', '.join(operator.buckets)}" if operator.buckets else operator.role
 
 
-def _left(one: operators_pb2.OperatorInfo, now_ms: int) -> str:
-    return time_left((one.ends_unix_ms - now_ms) / 1000) if one.ends_unix_ms else "unknown"
+def _format_time_left(operator: operators_pb2.OperatorInfo, now_ms: int) -> str:
+    return time_left((operator.ends_unix_ms - now_ms) / 1000) if operator.ends_unix_ms else "unknown"
 
 
-def _document(one: operators_pb2.OperatorInfo, now_ms: int) -> dict[str, object]:
-    """Days left are null where the end is not known."""
-    left = round((one.ends_unix_ms - now_ms) / DAY_MS, 2) if one.ends_unix_ms else None
-    return {**as_document(one), "days_left": left}
+def _build_document(operator: operators_pb2.OperatorInfo, now_ms: int) -> dict[str, object]:
+    """Returns the operator as a document, with null `days_left` if the expiry is unknown."""
+    left = round((operator.ends_unix_ms - now_ms) / DAY_MS, 2) if operator.ends_unix_ms else None
+    return {**as_document(operator), "days_left": left}
 
 
-def _key(out: Path) -> bytes:
-    """Returns the key in `out`: a new one, or that of an admission there that broke off."""
+def _ensure_key(out: Path) -> bytes:
+    """Creates a private key in `out`, or reuses the one left by an interrupted attempt."""
     if (out / "operator.pem").exists():
         raise AlreadyExists(
             "operator.directory_taken",
@@ -184,15 +194,15 @@ def _key(out: Path) -> bytes:
         if (out / "operator.key").exists():
             return read_keys(out / "operator.key")
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
-        made = new_key()
-        write_whole(out / "operator.key", made.decode(), mode=0o600)
+        key = new_key()
+        write_whole(out / "operator.key", key.decode(), mode=0o600)
     except OSError as error:
-        raise _unwritable(out, error) from error
-    return made
+        raise _make_write_error(out, error) from error
+    return key
 
 
-def _give_up(out: Path) -> None:
-    """Removes the key that was made here: the cluster refused, so it is of no use."""
+def _discard_key(out: Path) -> None:
+    """Removes the generated key after the cluster has refused the request."""
     (out / "operator.key").unlink(missing_ok=True)
     try:
         out.rmdir()
@@ -201,7 +211,7 @@ def _give_up(out: Path) -> None:
 
 
 def _write_context(out: Path, issued: operators_pb2.IssuedOperator) -> None:
-    """Writes what `dwctl context use` takes. The certificate is last: with it the directory is whole."""
+    """Writes the files for `dwctl context use`. The certificate comes last, and marks the directory as complete."""
     nodes = [
         {"id": n.id, "name": n.name, "grpc": n.grpc, "s3": n.s3, "admin": n.admin, "data_dir": ""} for n in issued.nodes
     ]
@@ -215,10 +225,10 @@ def _write_context(out: Path, issued: operators_pb2.IssuedOperator) -> None:
         write_whole(out / "cluster.json", json.dumps(document, indent=2) + "\n", mode=0o600)
         write_whole(out / "operator.pem", issued.certificate.decode(), mode=0o600)
     except OSError as error:
-        raise _unwritable(out, error) from error
+        raise _make_write_error(out, error) from error
 
 
-def _unwritable(out: Path, error: OSError) -> StorageFailed:
+def _make_write_error(out: Path, error: OSError) -> StorageFailed:
     return StorageFailed(
         "operator.not_written",
         f"cannot write {out}: {os.strerror(error.errno) if error.errno else error}",

@@ -59,14 +59,14 @@ def create(
 ) -> None:
     """Create a token. The secret is shown only once."""
     request = client.tokens_pb.CreateTokenRequest(
-        name=name, role=role.value, user=user, scopes=[_scope(client, text) for text in scope or ()], days=days
+        name=name, role=role.value, user=user, scopes=[_parse_scope(client, text) for text in scope or ()], days=days
     )
-    made = client.change(client.tokens.CreateToken, request)
+    token = client.change(client.tokens.CreateToken, request)
     sink.value(
-        as_document(made),
+        as_document(token),
         (
-            f"token  {made.id}\nsecret {made.secret}\nSave the secret now: it is not shown again. It expires at "
-            f"{when(made.expires_unix_ms)}. Clients send it as: Authorization: Bearer SECRET"
+            f"token  {token.id}\nsecret {token.secret}\nSave the secret now: it is not shown again. It expires at "
+            f"{when(token.expires_unix_ms)}. Clients send it as: Authorization: Bearer SECRET"
         ),
     )
 
@@ -74,7 +74,7 @@ def create(
 @app.command("list", epilog="Example: dwctl token list --json")
 def list_(client: Client, sink: Output) -> None:
     """List tokens with their names, roles and expiry."""
-    found = client.ask(client.tokens.ListTokens, client.tokens_pb.ListTokensRequest())
+    reply = client.ask(client.tokens.ListTokens, client.tokens_pb.ListTokensRequest())
     columns = (
         "id",
         "name",
@@ -85,22 +85,23 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="scopes", rank=1),
     )
     rows = (
-        (t.id, t.name, t.role, t.state, _left(t, found.now_unix_ms), t.user or "-", _scopes(t)) for t in found.tokens
+        (t.id, t.name, t.role, t.state, _format_time_left(t, reply.now_unix_ms), t.user or "-", _format_scopes(t))
+        for t in reply.tokens
     )
-    sink.table(table("tokens", columns, rows), as_document(found))
+    sink.table(table("tokens", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl token show dwt_abcdefghijklmnop")
 def show(client: Client, sink: Output, token: IdArgument) -> None:
     """Show a token's role, scopes, expiry and creator."""
-    found = client.ask(client.tokens.GetToken, client.tokens_pb.GetTokenRequest(id=token))
+    info = client.ask(client.tokens.GetToken, client.tokens_pb.GetTokenRequest(id=token))
     sink.value(
-        as_document(found),
-        f"token {found.id}\n  name     {found.name}\n  role     {found.role}\n  state    {found.state}\n"
-        f"  until    {when(found.expires_unix_ms)}\n"
-        + (f"  user     {found.user}\n  scopes   {_scopes(found)}\n" if found.user else "")
-        + f"  created  {when(found.created_unix_ms)} by {found.created_by}"
-        + (f"\n  revoked  {when(found.changed_unix_ms)}" if found.state == "revoked" else ""),
+        as_document(info),
+        f"token {info.id}\n  name     {info.name}\n  role     {info.role}\n  state    {info.state}\n"
+        f"  until    {when(info.expires_unix_ms)}\n"
+        + (f"  user     {info.user}\n  scopes   {_format_scopes(info)}\n" if info.user else "")
+        + f"  created  {when(info.created_unix_ms)} by {info.created_by}"
+        + (f"\n  revoked  {when(info.changed_unix_ms)}" if info.state == "revoked" else ""),
     )
 
 
@@ -108,23 +109,23 @@ def show(client: Client, sink: Output, token: IdArgument) -> None:
 def revoke(client: Client, sink: Output, token: IdArgument, yes: YesFlag = False) -> None:
     """Revoke a token. This takes effect on every node within five seconds."""
     confirm(f"Revoke token {token}?", yes=yes, name=token)
-    found = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
-    sink.value(as_document(found), revoked(f"revoked token {token}"))
+    info = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
+    sink.value(as_document(info), revoked(f"revoked token {token}"))
 
 
-def _scope(client: Client, text: str) -> tokens_pb2.Scope:
+def _parse_scope(client: Client, text: str) -> tokens_pb2.Scope:
     place, _, access = text.rpartition(":")
     if access not in ACCESSES or not place:
         place, access = text, ""
     bucket, _, prefix = place.partition("/")
-    found: tokens_pb2.Scope = client.tokens_pb.Scope(bucket=bucket, prefix=prefix, access=access)
-    return found
+    scope: tokens_pb2.Scope = client.tokens_pb.Scope(bucket=bucket, prefix=prefix, access=access)
+    return scope
 
 
-def _scopes(token: tokens_pb2.Token) -> str:
+def _format_scopes(token: tokens_pb2.Token) -> str:
     texts = (f"{s.bucket}/{s.prefix}" + (f":{s.access}" if s.access else "") for s in token.scopes)
     return " ".join(texts) or ("same as its user" if token.user else "-")
 
 
-def _left(token: tokens_pb2.Token, now_ms: int) -> str:
+def _format_time_left(token: tokens_pb2.Token, now_ms: int) -> str:
     return time_left((token.expires_unix_ms - now_ms) / 1000)

@@ -1,4 +1,4 @@
-"""dwctl validate: what is accepted from outside, and why something was refused."""
+"""dwctl validate: explains and tests the input validation rules."""
 
 from __future__ import annotations
 
@@ -23,15 +23,15 @@ def explain(
 ) -> None:
     """Show which values a field accepts. Fields include bucket.name, object.key and raft.tick_ms."""
     request = client.validation_pb.ListFieldsRequest(name=field)
-    found = client.ask(client.validation.ListFields, request).fields
+    fields = client.ask(client.validation.ListFields, request).fields
     if not field:
-        rows = [(one.name, one.about) for one in found]
-        sink.table(table("fields", ("field", "what it is"), rows), {"fields": [as_document(one) for one in found]})
+        rows = [(info.name, info.about) for info in fields]
+        sink.table(table("fields", ("field", "what it is"), rows), {"fields": [as_document(info) for info in fields]})
         return
-    one = found[0]
-    width = max((len(rule.name) for rule in one.rules), default=0)
-    lines = [f"{one.name}: {one.about}", *(f"  {rule.name:{width}}  {rule.allowed}" for rule in one.rules)]
-    sink.value(as_document(one), "\n".join(lines))
+    info = fields[0]
+    width = max((len(rule.name) for rule in info.rules), default=0)
+    lines = [f"{info.name}: {info.about}", *(f"  {rule.name:{width}}  {rule.allowed}" for rule in info.rules)]
+    sink.value(as_document(info), "\n".join(lines))
 
 
 @app.command("test", epilog="Example: dwctl validate test bucket.name My_Bucket")

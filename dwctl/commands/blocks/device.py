@@ -43,7 +43,7 @@ NAMES = tuple(column.name if isinstance(column, Column) else column for column i
 def list_(client: Client, sink: Output) -> None:
     """List the devices of all nodes with their state, usage and errors."""
     reply = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest())
-    rows = [_row(device) for device in sorted(reply.devices, key=lambda d: (natural(d.node_name), d.path, d.id))]
+    rows = [_format_row(device) for device in sorted(reply.devices, key=lambda d: (natural(d.node_name), d.path, d.id))]
     document = {"devices": list(map(as_document, reply.devices)), "unused": list(map(as_document, reply.unused))}
     sink.table(table("devices", COLUMNS, rows), document)
     for directory in reply.unused:
@@ -53,15 +53,17 @@ def list_(client: Client, sink: Output) -> None:
 @app.command(epilog="Example: dwctl device show 5f0c1d2e")
 def show(client: Client, sink: Output, device: DeviceArgument) -> None:
     """Show a device's usage, health and last scrub."""
-    found = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices
-    called = {one.id: f"on {one.node_name or one.node}" for one in found}
-    wanted = chosen_id(device, called, what="device", see="dwctl device list")
-    (shown,) = (one for one in found if one.id == wanted)
-    lines = [f"{name:<11} {value}" for name, value in zip(NAMES, _row(shown), strict=True) if value not in {"-", ""}]
+    devices = client.ask(client.devices.ListDevices, client.devices_pb.ListDevicesRequest()).devices
+    labels = {entry.id: f"on {entry.node_name or entry.node}" for entry in devices}
+    device_id = chosen_id(device, labels, what="device", see="dwctl device list")
+    (shown,) = (entry for entry in devices if entry.id == device_id)
+    lines = [
+        f"{name:<11} {value}" for name, value in zip(NAMES, _format_row(shown), strict=True) if value not in {"-", ""}
+    ]
     sink.value(as_document(shown), "\n".join(lines))
 
 
-def _row(device: devices_pb2.Device) -> tuple[str, ...]:
+def _format_row(device: devices_pb2.Device) -> tuple[str, ...]:
     known = device.answered and device.total_bytes
     return (
         device.node_name or device.node,
@@ -75,22 +77,22 @@ def _row(device: devices_pb2.Device) -> tuple[str, ...]:
         f"{device.fragments:,}" if known else "-",
         str(device.errors) if device.answered else "-",
         when(device.scrub.last_ended_unix_ms) if device.scrub.last_ended_unix_ms else "-",
-        _avoided(device),
-        _reason(device),
+        _format_avoidance(device),
+        _format_reason(device),
     )
 
 
-def _reason(device: devices_pb2.Device) -> str:
+def _format_reason(device: devices_pb2.Device) -> str:
     since = f"since {when(device.full_since_unix_ms)}: " if device.full_since_unix_ms else ""
     return f"{since}{device.reason}" if device.reason else "-"
 
 
-def _avoided(device: devices_pb2.Device) -> str:
-    """By which nodes, each by its own experience, and why."""
+def _format_avoidance(device: devices_pb2.Device) -> str:
+    """Lists the nodes that avoid the device, each with its own reason."""
     parts = []
-    for one in device.avoided:
-        why = [] if one.breaker == "closed" else [f"breaker {one.breaker}"]
-        parts.append(f"{one.node_name} ({', '.join([*why, *(['slow'] if one.sluggish else [])])})")
+    for avoidance in device.avoided:
+        why = [] if avoidance.breaker == "closed" else [f"breaker {avoidance.breaker}"]
+        parts.append(f"{avoidance.node_name} ({', '.join([*why, *(['slow'] if avoidance.sluggish else [])])})")
     return ", ".join(parts) or "-"
 
 

@@ -1,4 +1,4 @@
-"""dwctl heal: what is being repaired and moved, why, how fast."""
+"""dwctl heal: shows and controls repair and rebalancing."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 BLOCK_CHARS = 32
-"""How long a block's whole id is; a shorter one is looked up among the parked blocks that the status shows."""
+"""The length of a full block ID. A shorter one is matched against the deferred blocks in the status."""
 
 
 @app.command(epilog="Example: dwctl heal status --watch")
@@ -34,13 +34,15 @@ def status(
     context: ContextOption = None,
 ) -> None:
     """Show repair and rebalance progress. Includes the backlog, data at risk, throughput and deferred blocks."""
-    most = 0
+    peak_bytes = 0
 
-    def page(found: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
-        nonlocal most
-        most = max(most, found.todo_bytes) if watch else 0
+    def page(reply: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
+        nonlocal peak_bytes
+        peak_bytes = max(peak_bytes, reply.todo_bytes) if watch else 0
         now_ms = now_unix_ms()
-        return heal_page.for_people(found, now_ms=now_ms, width=sink.console().width, height=height, most_bytes=most)
+        return heal_page.for_people(
+            reply, now_ms=now_ms, width=sink.console().width, height=height, most_bytes=peak_bytes
+        )
 
     if watch:
         answers = follow(lambda: admin(context), ask_status)
@@ -50,27 +52,27 @@ def status(
             _print_status(sink, answer)
         return
     with admin(context) as client:
-        found = ask_status(client)
+        reply = ask_status(client)
     if sink.on_terminal:
-        sink.console().print(page(found, None))
+        sink.console().print(page(reply, None))
     else:
-        _print_status(sink, found)
+        _print_status(sink, reply)
 
 
 def ask_status(client: Client) -> heal_pb2.HealStatusReply:
-    found = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
-    if not found.by_shard:
-        fill_zeros(found)
-    for node in found.nodes:
+    reply = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
+    if not reply.by_shard:
+        fill_zeros(reply)
+    for node in reply.nodes:
         if node.state == "up":
             fill_zeros(node)
-    return found
+    return reply
 
 
-def _print_status(sink: Output, found: heal_pb2.HealStatusReply) -> None:
-    lines = (heal_page.title(found), *found.alarms, *heal_page.lines(found, now_unix_ms()))
-    made = [heal_page.classes(found), heal_page.nodes(found), heal_page.devices(found)]
-    sink.page(lines, [*made, heal_page.parked(found)] if found.parked else made, as_document(found))
+def _print_status(sink: Output, reply: heal_pb2.HealStatusReply) -> None:
+    lines = (heal_page.title(reply), *reply.alarms, *heal_page.lines(reply, now_unix_ms()))
+    tables = [heal_page.classes(reply), heal_page.nodes(reply), heal_page.devices(reply)]
+    sink.page(lines, [*tables, heal_page.parked(reply)] if reply.parked else tables, as_document(reply))
 
 
 @app.command("list", epilog="Example: dwctl heal list --state parked --bucket photos")  # stored text
@@ -86,10 +88,10 @@ def list_(
     """List recorded repairs and moves with their block, cause and result."""
     known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS).nodes
     request = client.heal_pb.ListRepairsRequest(state=state, cause=cause, bucket=bucket, block=block, limit=limit)
-    found = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
-    sink.table(heal_page.repairs(found, {n.id: n.name for n in known}), as_document(found))
-    if found.unreachable:
-        sink.note(f"no response from: {', '.join(found.unreachable)}")
+    reply = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
+    sink.table(heal_page.repairs(reply, {n.id: n.name for n in known}), as_document(reply))
+    if reply.unreachable:
+        sink.note(f"no response from: {', '.join(reply.unreachable)}")
 
 
 @app.command(epilog="Example: dwctl heal retry --all")
@@ -103,7 +105,7 @@ def retry(
     if bool(block) == all_:
         raise InvalidArgument("heal.which", "specify either a block or --all")
     if block and len(block) < BLOCK_CHARS:
-        parked = {one.block: f"{one.bucket}/{one.key}" for one in ask_status(client).parked}
+        parked = {entry.block: f"{entry.bucket}/{entry.key}" for entry in ask_status(client).parked}
         block = chosen_id(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
     missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""

@@ -1,4 +1,4 @@
-"""dwctl layout: which devices hold what, and changing that knowingly."""
+"""dwctl layout: shows, plans and applies the placement of data on devices."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 PLAN_SECONDS = 300.0
-"""A thousand nodes of ten devices take minutes."""
+"""Planning for a thousand nodes with ten devices each takes minutes."""
 HASH_CHARACTERS_MIN = 8
 _ADDED = re.compile(
     r"(?P<name>[^@:/]+)(@(?P<zone>[^:/]*)(/(?P<rack>[^:]*))?)?(:(?P<weight>[0-9]+)(x(?P<devices>[0-9]+))?)?"
@@ -64,13 +64,13 @@ def plan(
     """
     pb = client.layout_pb
     request = pb.PlanLayoutRequest(
-        add_nodes=[_added(client, text) for text in add_node or ()],
+        add_nodes=[_parse_added_node(client, text) for text in add_node or ()],
         remove_nodes=remove_node or (),
         remove_devices=remove_device or (),
-        weights=[_weight(client, text) for text in weight or ()],
+        weights=[_parse_weight(client, text) for text in weight or ()],
     )
-    made = client.change(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
-    _show(made, sink)
+    planned = client.change(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
+    _show(planned, sink)
 
 
 @app.command(epilog="Example: dwctl layout apply --plan 5f0c1d2e3b4a5968")
@@ -82,7 +82,7 @@ def apply(
     yes: YesFlag = False,
 ) -> None:
     """Apply the staged layout. Fails if it differs from the plan that was shown, or if it reduces fault tolerance."""
-    digest = _staged(client, plan or "")
+    digest = _resolve_staged_hash(client, plan or "")
     confirm("Apply the staged layout?", yes=yes)
     _apply(client, digest, sink, force=force)
 
@@ -100,14 +100,14 @@ def revert(
 ) -> None:
     """Revert to an earlier layout, under a new epoch. Fails if any of its devices no longer exist."""
     request = client.layout_pb.PlanLayoutRequest(revert=True, revert_epoch=epoch, dry_run=dry_run)
-    made = (client.ask if dry_run else client.change)(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
-    if dry_run or not made.changes:
-        _show(made, sink)
+    planned = (client.ask if dry_run else client.change)(client.layouts.PlanLayout, request, seconds=PLAN_SECONDS)
+    if dry_run or not planned.changes:
+        _show(planned, sink)
         return
     if not sink.as_json:
-        _show(made, sink)
+        _show(planned, sink)
     confirm("Apply this layout?", yes=yes)
-    _apply(client, made.hash, sink, force=force)
+    _apply(client, planned.hash, sink, force=force)
 
 
 @app.command(epilog="Example: dwctl layout drop")
@@ -138,8 +138,8 @@ def auto(
     sink.value(as_document(reply), text)
 
 
-def _staged(client: Client, wanted: str) -> str:
-    """The whole hash of what is staged, if `wanted` is a beginning of it. Raises Conflict."""
+def _resolve_staged_hash(client: Client, wanted: str) -> str:
+    """Returns the staged plan's full hash. Raises Conflict unless `wanted` is a prefix of it."""
     view = client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest())
     if not wanted:
         return view.staged.hash
@@ -154,27 +154,28 @@ def _staged(client: Client, wanted: str) -> str:
 
 def _apply(client: Client, digest: str, sink: Output, *, force: bool) -> None:
     request = client.layout_pb.ApplyLayoutRequest(hash=digest, force=force)
-    made = client.change(client.layouts.ApplyLayout, request, seconds=PLAN_SECONDS)
+    applied = client.change(client.layouts.ApplyLayout, request, seconds=PLAN_SECONDS)
     sink.value(
-        as_document(made), f"applied layout {made.epoch}; data is moving in the background, see `dwctl layout show`"
+        as_document(applied),
+        f"applied layout {applied.epoch}; data is moving in the background, see `dwctl layout show`",
     )
 
 
-def _show(made: layout_pb2.LayoutPlan, sink: Output) -> None:
+def _show(planned: layout_pb2.LayoutPlan, sink: Output) -> None:
     if sink.as_json:
-        sink.value(as_document(made), "")
+        sink.value(as_document(planned), "")
         return
-    for line in layout_page.plan_head(made):
+    for line in layout_page.plan_head(planned):
         sink.note(line)
-    if made.changes:
-        sink.table(layout_page.movements(made), {})
+    if planned.changes:
+        sink.table(layout_page.movements(planned), {})
         print_line("")
-        sink.table(layout_page.survivals(made), {})
-    for line in layout_page.plan_tail(made):
+        sink.table(layout_page.survivals(planned), {})
+    for line in layout_page.plan_tail(planned):
         sink.note(line)
 
 
-def _added(client: Client, text: str) -> layout_pb2.AddedNode:
+def _parse_added_node(client: Client, text: str) -> layout_pb2.AddedNode:
     match = _ADDED.fullmatch(text)
     if match is None:
         raise InvalidArgument(
@@ -182,21 +183,21 @@ def _added(client: Client, text: str) -> layout_pb2.AddedNode:
             f"invalid node specification: {text[:60]!r}",
             hint="NAME[@ZONE[/RACK]][:WEIGHT[xDEVICES]]",
         )
-    found = match.groupdict(default="")
-    made: layout_pb2.AddedNode = client.layout_pb.AddedNode(
-        name=found["name"],
-        zone=found["zone"],
-        rack=found["rack"],
-        weight=parse_number(found["weight"]) or 0,
-        devices=parse_number(found["devices"]) or 0,
+    parts = match.groupdict(default="")
+    node: layout_pb2.AddedNode = client.layout_pb.AddedNode(
+        name=parts["name"],
+        zone=parts["zone"],
+        rack=parts["rack"],
+        weight=parse_number(parts["weight"]) or 0,
+        devices=parse_number(parts["devices"]) or 0,
     )
-    return made
+    return node
 
 
-def _weight(client: Client, text: str) -> layout_pb2.DeviceWeight:
+def _parse_weight(client: Client, text: str) -> layout_pb2.DeviceWeight:
     device, _, weight = text.partition("=")
     number = parse_number(weight)
     if not device or number is None:
         raise InvalidArgument("layout.bad_weight", f"expected DEVICE=WEIGHT, got {text[:60]!r}")
-    made: layout_pb2.DeviceWeight = client.layout_pb.DeviceWeight(device=device, weight=number)
-    return made
+    message: layout_pb2.DeviceWeight = client.layout_pb.DeviceWeight(device=device, weight=number)
+    return message

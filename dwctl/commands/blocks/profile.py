@@ -1,4 +1,4 @@
-"""dwctl profile: which profiles there are, what a bucket gets and why, and the cluster's tier."""
+"""dwctl profile: lists and explains redundancy profiles, and shows or sets the cluster's tier."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def list_(client: Client, sink: Output) -> None:
 
     Also shows whether this cluster is large enough for each profile.
     """
-    found = client.ask(client.profiles.ListProfiles, client.profiles_pb.ListProfilesRequest())
+    reply = client.ask(client.profiles.ListProfiles, client.profiles_pb.ListProfilesRequest())
     columns = (
         "name",
         Column(name="stored as", rank=2),
@@ -52,12 +52,12 @@ def list_(client: Client, sink: Output) -> None:
             f"{p.devices_min}",
             p.missing or "fits",
         )
-        for p in found.profiles
+        for p in reply.profiles
     )
-    sink.table(table("profiles", columns, rows), as_document(found))
+    sink.table(table("profiles", columns, rows), as_document(reply))
     if not sink.as_json:
         sink.note(
-            f"{found.cluster}; tier {found.tier}; default profile {found.default_profile}\nalso available: "
+            f"{reply.cluster}; tier {reply.tier}; default profile {reply.default_profile}\nalso available: "
             "any rs-K-M (K up to 20, M up to 6), raid6-K, raidz3-K, and auto (see `dwctl profile explain`)"
         )
 
@@ -79,8 +79,8 @@ def explain(
     request = client.profiles_pb.ExplainProfileRequest(
         what=what, tier=tier, criticality=criticality, devices=devices, nodes=nodes, zones=zones
     )
-    found = client.ask(client.profiles.ExplainProfile, request)
-    sink.value(as_document(found), "\n".join(explanation_lines(found)))
+    explanation = client.ask(client.profiles.ExplainProfile, request)
+    sink.value(as_document(explanation), "\n".join(explanation_lines(explanation)))
 
 
 @app.command("tier", epilog="Example: dwctl profile tier; dwctl profile tier enterprise")
@@ -94,12 +94,12 @@ def tier_(
     There is no confirmation prompt. Use `dwctl cluster tier set` to preview the effects.
     """
     call = client.change if name else client.ask
-    found = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
-    sink.value(as_document(found), f"tier {found.tier}" + (" is now in effect" if found.changed else ""))
+    reply = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
+    sink.value(as_document(reply), f"tier {reply.tier}" + (" is now in effect" if reply.changed else ""))
 
 
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:
-    """For people."""
+    """Yields a human-readable explanation of the profile."""
     stored = found.stored_as
     who = f"bucket {found.bucket}: {found.profile}" if found.bucket else found.profile
     yield f"{who} is stored as {found.meanwhile or stored.scheme} on {found.cluster}"

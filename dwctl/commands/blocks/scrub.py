@@ -1,4 +1,4 @@
-"""dwctl scrub: reading everything that is stored, before somebody needs it."""
+"""dwctl scrub: starts, monitors and schedules the verification of stored data."""
 
 from __future__ import annotations
 
@@ -64,12 +64,12 @@ def status(client: Client, sink: Output) -> None:
         Column(name="asked by", rank=3),
     )
     shown = [device for device in reply.devices if device.state not in {"lost", "retired"}]
-    rows = [_row(device) for device in sorted(shown, key=lambda d: (natural(d.node_name), d.path, d.id))]
+    rows = [_format_row(device) for device in sorted(shown, key=lambda d: (natural(d.node_name), d.path, d.id))]
     sink.table(table("scrubbing", columns, rows), as_document(reply))
-    sink.note(_period(reply.scrub_period_days))
+    sink.note(_describe_period(reply.scrub_period_days))
 
 
-def _row(device: devices_pb2.Device) -> tuple[str, ...]:
+def _format_row(device: devices_pb2.Device) -> tuple[str, ...]:
     scrub = device.scrub
     progress = "-" if device.answered else "no response"
     if scrub.running:
@@ -101,8 +101,8 @@ def period(
 ) -> None:
     """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier."""
     reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
-    sink.value(as_document(reply), _period(reply.days))
+    sink.value(as_document(reply), _describe_period(reply.days))
 
 
-def _period(days: float) -> str:
+def _describe_period(days: float) -> str:
     return "every fragment is scrubbed at least every " + ("day" if days == 1 else f"{days:g} days")

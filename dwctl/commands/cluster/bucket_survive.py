@@ -31,14 +31,14 @@ def survive(
     request = client.settings_pb.SettingsChangeRequest()
     request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
     change_settings(client, sink, request, dry_run=dry_run)
-    if not (dry_run or sink.as_json) and (found := ask_goal(client, bucket)):
-        sink.note(f"the goal is {goal_words(found)}")
+    if not (dry_run or sink.as_json) and (status := ask_goal(client, bucket)):
+        sink.note(f"the goal is {goal_words(status)}")
 
 
 def ask_goal(client: Client, bucket: str) -> topology_pb2.GoalInfo | None:
-    """Returns None for a bucket without a goal."""
-    found = client.ask(client.topology.ListGoals, client.topology_pb.ListGoalsRequest(bucket=bucket))
-    return next(iter(found.goals), None)
+    """Returns the bucket's survival goal, or None if it has none."""
+    reply = client.ask(client.topology.ListGoals, client.topology_pb.ListGoalsRequest(bucket=bucket))
+    return next(iter(reply.goals), None)
 
 
 def goal_words(found: topology_pb2.GoalInfo) -> str:

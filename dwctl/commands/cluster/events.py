@@ -1,4 +1,4 @@
-"""dwctl events: what happened to the cluster, in one order, with causes."""
+"""dwctl events: shows the cluster's events in order, with their causes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SUBJECTS_NAMED_MAX = 12
 EXAMPLE = "Example: dwctl events --since 2h; dwctl events --node n3 --follow; dwctl events e142"
 LATEST_DEFAULT = 50
 LIMIT_MAX = 300_000
-"""No history is longer."""
+"""The event history never holds more than this."""
 PAGE_MAX = 1_000
 _WHAT = Column(name="what", folded_chars=40)
 STALE = "the control group has no reachable leader: this is one node's copy, and newer events may exist"
@@ -57,12 +57,12 @@ def events(
 ) -> None:
     """Show cluster events and their causes, oldest first."""
     named = {"node": node, "device": device, "bucket": bucket, "job": job, "kinds": kind, "warnings": warnings}
-    wanted: dict[str, Any] = {name: value for name, value in named.items() if value}
+    filters: dict[str, Any] = {name: value for name, value in named.items() if value}
     if shard is not None:
-        wanted["shard"] = shard
+        filters["shard"] = shard
     if since:
-        wanted["since_unix_ms"] = parse_since(since, now_unix_ms(), code="units.duration")
-    if event and (wanted or follow or limit is not None):
+        filters["since_unix_ms"] = parse_since(since, now_unix_ms(), code="units.duration")
+    if event and (filters or follow or limit is not None):
         raise InvalidArgument(
             "dwctl.usage",
             "an event ID cannot be combined with filters, --limit or --follow",
@@ -72,41 +72,41 @@ def events(
         if event:
             _show_chain(client, event, sink)
             return
-        found = _latest(client, wanted, (LIMIT_MAX if since else LATEST_DEFAULT) if limit is None else limit)
+        reply = _fetch_latest(client, filters, (LIMIT_MAX if since else LATEST_DEFAULT) if limit is None else limit)
     if follow:
-        _follow(context, wanted, found, sink)
+        _follow(context, filters, reply, sink)
         return
-    sink.table(events_table(found.events), as_document(found))
-    if found.more:
+    sink.table(events_table(reply.events), as_document(reply))
+    if reply.more:
         sink.note("earlier events are not shown; use --since or --limit")
-    if found.stale:
+    if reply.stale:
         sink.note(STALE)
 
 
 def events_table(found: Iterable[events_pb2.Event]) -> Table:
     columns = ("event", "time", Column(name="kind", rank=2), Column(name="cause", rank=1), _WHAT)
-    return table("events", columns, ((e.id, when(e.unix_ms), e.kind, e.cause or "-", _what(e)) for e in found))
+    return table("events", columns, ((e.id, when(e.unix_ms), e.kind, e.cause or "-", _describe(e)) for e in found))
 
 
 def event_line(event: events_pb2.Event) -> str:
-    """Returns the event on one line, where there is no table."""
-    return f"{event.id}  {when(event.unix_ms)}  {visible(_what(event))}" + (
+    """Formats the event as one line, for output without a table."""
+    return f"{event.id}  {when(event.unix_ms)}  {visible(_describe(event))}" + (
         f" (cause: {event.cause})" if event.cause else ""
     )
 
 
-def _what(event: events_pb2.Event) -> str:
+def _describe(event: events_pb2.Event) -> str:
     return f"{event.text}, by {event.by}" if event.by else event.text
 
 
-def _latest(client: Client, wanted: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
-    """Returns the last `limit` events that fit as one page, whose `newest` is where to go on."""
+def _fetch_latest(client: Client, filters: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
+    """Returns the last `limit` matching events as one page. Its `newest` is the cursor for following."""
     pages: list[events_pb2.ListEventsReply] = []
     count = 0
     while not pages or (pages[-1].more and count < limit):
         before = pages[-1].events[0].id if pages else ""
         size = max(1, min(PAGE_MAX, limit - count))
-        request = client.events_pb.ListEventsRequest(latest=True, before=before, limit=size, **wanted)
+        request = client.events_pb.ListEventsRequest(latest=True, before=before, limit=size, **filters)
         pages.append(client.ask(client.events.ListEvents, request))
         count += len(pages[-1].events)
     whole: events_pb2.ListEventsReply = client.events_pb.ListEventsReply(
@@ -119,56 +119,56 @@ def _latest(client: Client, wanted: dict[str, Any], limit: int) -> events_pb2.Li
     return whole
 
 
-def _follow(context: str | None, wanted: dict[str, Any], first: events_pb2.ListEventsReply, sink: Output) -> None:
-    """Prints each event once and in order, whichever node tells it: all nodes number them alike."""
-    after, trouble = first.newest, ""
+def _follow(context: str | None, filters: dict[str, Any], first: events_pb2.ListEventsReply, sink: Output) -> None:
+    """Prints each event once and in order, even after a failover, because all nodes use the same event numbers."""
+    after, last_notice = first.newest, ""
 
     def print_new(client: Client) -> bool:
         nonlocal after
         while True:
-            request = client.events_pb.ListEventsRequest(after=after, limit=PAGE_MAX, **wanted)
+            request = client.events_pb.ListEventsRequest(after=after, limit=PAGE_MAX, **filters)
             page = client.ask(client.events.ListEvents, request, seconds=STATUS_SECONDS)
-            if _number(page.oldest) > _number(after) + 1:
+            if _parse_event_number(page.oldest) > _parse_event_number(after) + 1:
                 sink.note(f"events before {page.oldest} were pruned before they could be shown")
             _print_each(page.events, sink)
             if page.more:
                 after = page.events[-1].id
                 continue
             # A stale copy may be behind what was printed. A fresh one is so only after a recovery that lost events.
-            after = max(after, page.newest, key=_number) if page.stale else page.newest
+            after = max(after, page.newest, key=_parse_event_number) if page.stale else page.newest
             return page.stale
 
     _print_each(first.events, sink)
-    for found in live_view.follow(lambda: admin(context), print_new, patient=True):
-        now = f"trying other nodes: {found.message}" if isinstance(found, DwError) else STALE if found else ""
-        if now != trouble:
-            sink.note(now or "up to date again")
-        trouble = now
+    for outcome in live_view.follow(lambda: admin(context), print_new, patient=True):
+        notice = f"trying other nodes: {outcome.message}" if isinstance(outcome, DwError) else STALE if outcome else ""
+        if notice != last_notice:
+            sink.note(notice or "up to date again")
+        last_notice = notice
 
 
-def _print_each(found: Iterable[events_pb2.Event], sink: Output) -> None:
-    for event in found:
+def _print_each(batch: Iterable[events_pb2.Event], sink: Output) -> None:
+    for event in batch:
         sink.value(as_document(event), event_line(event))
 
 
-def _number(event: str) -> int:
+def _parse_event_number(event: str) -> int:
     return parse_event_name(event) if event else 0
 
 
 def _show_chain(client: Client, event: str, sink: Output) -> None:
-    found = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
-    own = found.event
-    lines = [event_line(own), f"  kind: {own.kind} ({own.severity})"]
-    lines += [f"  about: {first_few(own.about, SUBJECTS_NAMED_MAX)}"] if own.about else []
-    if own.cause:
-        lost = found.causes[0].cause if found.causes else own.cause
+    reply = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
+    shown = reply.event
+    lines = [event_line(shown), f"  kind: {shown.kind} ({shown.severity})"]
+    lines += [f"  about: {first_few(shown.about, SUBJECTS_NAMED_MAX)}"] if shown.about else []
+    if shown.cause:
+        lost = reply.causes[0].cause if reply.causes else shown.cause
         lines += ["causes:", *([f"  {lost} (not shown, or no longer retained)"] if lost else [])]
-        lines += [f"  {event_line(cause)}" for cause in found.causes]
+        lines += [f"  {event_line(cause)}" for cause in reply.causes]
     else:
         lines.append("no known cause")
-    if found.effects:
-        lines += ["effects:", *(f"  {event_line(effect)}" for effect in found.effects)]
-        lines += ["  and more"] if found.more_effects else []
-    sink.value(as_document(found), "\n".join(lines))
-    if found.stale:
+    if reply.effects:
+        lines += ["effects:", *(f"  {event_line(effect)}" for effect in reply.effects)]
+        lines += ["  and more"] if reply.more_effects else []
+    sink.value(as_document(reply), "\n".join(lines))
+    if reply.stale:
         sink.note(STALE)

@@ -1,4 +1,4 @@
-"""dwctl cluster recover: when a majority of a group's voters is gone for good."""
+"""dwctl cluster recover: recovers groups that have permanently lost a majority of their voters."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ app = typer.Typer(
 )
 APPLY_SECONDS = 900.0
 PLAN_SECONDS = 30.0
-"""Nodes that are gone are waited for, a moment each time."""
+"""Allows for a short wait on each lost node."""
 PLACES_MAX = 64
-"""As many as a node takes."""
+"""The maximum number of addresses that a node accepts."""
 
 
 AtOption = Annotated[
@@ -51,15 +51,15 @@ def plan(sink: Output, at: AtOption = None, context: ContextOption = None) -> No
     Shows what would be kept, what may be lost, and which nodes would be fenced.
     """
     with admin(context, at=at or ()) as client:
-        request = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
-        found = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
-    show(found, sink)
-    if not any(group.chosen for group in found.groups):
+        request = client.raft_pb.PlanRecoveryRequest(places=_list_addresses(client, at))
+        recovery = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
+    show(recovery, sink)
+    if not any(group.chosen for group in recovery.groups):
         sink.note("no intact replica answers; start a node that has one, or restore a backup: dwctl help backups")
         return
     sink.note(
         "nothing was changed. If the missing nodes are permanently lost, run: dwctl cluster recover apply "
-        f"--hash {found.hash}"
+        f"--hash {recovery.hash}"
     )
 
 
@@ -80,19 +80,19 @@ def apply(
     """
     with admin(context, at=at or ()) as client:
         if dry_run:
-            change = client.raft_pb.PlanRecoveryRequest(places=_places(client, at))
-            found = client.ask(client.raft.PlanRecovery, change, seconds=PLAN_SECONDS)
-            show(found, sink)
-            if found.hash != plan_hash:
+            change = client.raft_pb.PlanRecoveryRequest(places=_list_addresses(client, at))
+            recovery = client.ask(client.raft.PlanRecovery, change, seconds=PLAN_SECONDS)
+            show(recovery, sink)
+            if recovery.hash != plan_hash:
                 raise Conflict(
                     "recover.stale",
-                    f"the current plan is {found.hash}, not {plan_hash}",
+                    f"the current plan is {recovery.hash}, not {plan_hash}",
                     hint="review the plan above: the state of the surviving nodes has changed, or the hash is wrong",
                 )
             return
         confirm("Remove the lost voters and permanently fence their nodes?", yes=yes, name="recover")
         last = client.raft_pb.RecoveryProgress()
-        request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_places(client, at))
+        request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_list_addresses(client, at))
         with sink.steps() as step:
             step("contacting all nodes")
             for last in client.stream(client.raft.ApplyRecovery, request, seconds=APPLY_SECONDS):
@@ -117,7 +117,7 @@ def apply(
 @app.command(epilog="Example: dwctl cluster recover history --json")
 def history(client: Client, sink: Output) -> None:
     """List past recoveries with their time, operator and surviving nodes."""
-    found = client.ask(client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()).recoveries
+    recoveries = client.ask(client.raft.ListRecoveries, client.raft_pb.ListRecoveriesRequest()).recoveries
     columns = (
         "epoch",
         "when",
@@ -137,26 +137,26 @@ def history(client: Client, sink: Output) -> None:
             str(len(r.survivors)),
             r.plan,
         )
-        for r in found
+        for r in recoveries
     )
-    sink.table(table("recoveries", columns, rows), {"recoveries": [as_document(r) for r in found]})
+    sink.table(table("recoveries", columns, rows), {"recoveries": [as_document(r) for r in recoveries]})
 
 
-def _places(client: Client, at: list[str] | None) -> list[str]:
-    """Where nodes may be: as the operator says, and as this context knows."""
+def _list_addresses(client: Client, at: list[str] | None) -> list[str]:
+    """Returns the addresses to try: those given with --at, then those in the context."""
     known = () if client.cluster is None else (node.grpc for node in client.cluster.nodes)
     return list(dict.fromkeys([*(at or ()), *known]))[:PLACES_MAX]
 
 
 def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
-    """The plan for people: sentences first, a table of what each survivor holds, what may be lost, the hash."""
+    """Prints the plan: a summary, the surviving replicas, the possible losses and the hash."""
     groups, alive = len(found.groups), len(found.alive)
     lines = (
         f"{counted(groups, 'group')} without quorum, {alive} with quorum",
-        f"survivors: {_named(found.nodes)}",
-        f"lost, and fenced until wiped: {_named(found.gone)}",
+        f"survivors: {_join_names(found.nodes)}",
+        f"lost, and fenced until wiped: {_join_names(found.gone)}",
     )
-    sink.page(lines, [_survivors(found)], as_document(found))
+    sink.page(lines, [_build_survivors_table(found)], as_document(found))
     if sink.as_json:
         return
     print_line("")
@@ -167,7 +167,7 @@ def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
 
 
 def outcome_text(group: consensus_pb2.LostGroup) -> str:
-    """What is kept and what may be lost of one group."""
+    """Describes what the recovery of one group keeps and what it may lose."""
     if not group.chosen:
         return "no surviving node has its data intact, so none of it can be recovered"
     name = next((s.name or s.node for s in group.survivors if s.chosen), group.chosen)
@@ -192,22 +192,24 @@ def outcome_text(group: consensus_pb2.LostGroup) -> str:
     dropped = [
         f"{s.name or s.node} (up to index {s.last_index}, term {s.last_term})"
         for s in group.survivors
-        if not s.chosen and (s.last_term, s.last_index) != _end(group) and s.last_index > group.committed_index
+        if not s.chosen
+        and (s.last_term, s.last_index) != _get_chosen_log_end(group)
+        and s.last_index > group.committed_index
     ]
     if dropped:
         parts.append(f"diverging logs are discarded: {', '.join(dropped)}")
     return "; ".join(parts)
 
 
-def _end(group: consensus_pb2.LostGroup) -> tuple[int, int]:
+def _get_chosen_log_end(group: consensus_pb2.LostGroup) -> tuple[int, int]:
     return next(((s.last_term, s.last_index) for s in group.survivors if s.chosen), (0, 0))
 
 
-def _named(nodes: object) -> str:
+def _join_names(nodes: object) -> str:
     return ", ".join(sorted(n.name or n.id for n in nodes)) or "none"  # type: ignore[attr-defined]
 
 
-def _survivors(found: consensus_pb2.RecoveryPlan) -> Table:
+def _build_survivors_table(recovery: consensus_pb2.RecoveryPlan) -> Table:
     columns = (
         Column(name="group", is_number=True),
         "node",
@@ -220,7 +222,7 @@ def _survivors(found: consensus_pb2.RecoveryPlan) -> Table:
         Column(name="remarks", rank=1),
     )
     rows = []
-    for group in found.groups:
+    for group in recovery.groups:
         for s in group.survivors:
             caveat = ["log tail is unverified"] if s.tail_doubt else []
             remarks = "; ".join(([s.unfit] if s.unfit else []) + caveat) or "-"

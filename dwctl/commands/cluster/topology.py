@@ -25,7 +25,7 @@ def tree(
     down_to: Annotated[str, typer.Option(help="The lowest level to show: zone, rack, node or device.")] = "device",
 ) -> None:
     """Show the failure domains with their health and usage. Also shows the impact of losing each domain now."""
-    found = client.ask(client.topology.ShowTree, client.topology_pb.ShowTreeRequest(down_to=down_to))
+    reply = client.ask(client.topology.ShowTree, client.topology_pb.ShowTreeRequest(down_to=down_to))
     columns = (
         "domain",
         Column(name="health", is_state=True),
@@ -35,101 +35,105 @@ def tree(
         Column(name="quorum if lost", is_state=True),
         Column(name="notes", rank=3),
     )
-    labels = _drawn(found.domains) if sink.on_terminal else _paths(found.domains)
+    labels = _drawn(reply.domains) if sink.on_terminal else _list_paths(reply.domains)
     rows = (
         (
             label,
-            one.health,
-            f"{one.used_bytes / one.total_bytes:.0%}" if one.total_bytes else "-",
-            format_bytes(one.total_bytes) if one.total_bytes else "-",
-            _data(one.if_lost),
-            "-" if one.level == "device" else _quorum(one.if_lost),
-            ", ".join(one.notes) or "-",
+            domain.health,
+            f"{domain.used_bytes / domain.total_bytes:.0%}" if domain.total_bytes else "-",
+            format_bytes(domain.total_bytes) if domain.total_bytes else "-",
+            _format_data_impact(domain.if_lost),
+            "-" if domain.level == "device" else _format_quorum_impact(domain.if_lost),
+            ", ".join(domain.notes) or "-",
         )
-        for label, one in zip(labels, found.domains, strict=True)
+        for label, domain in zip(labels, reply.domains, strict=True)
     )
-    sink.table(table("domains", columns, rows), as_document(found))
+    sink.table(table("domains", columns, rows), as_document(reply))
     if sink.on_terminal:  # a narrow one leaves out the column
-        for line in _notes(found.domains):
+        for line in _notes(reply.domains):
             sink.note(line)
-    if found.now.unreadable:
-        sink.note(f"blocks of {', '.join(found.now.unreadable)} may already be unreadable; see `dwctl heal status`")
-    if found.now.groups_stopped:
-        sink.note(f"already without quorum: {_stopped(found.now)}; see `dwctl raft status`")
-    for caveat in found.doubts:
+    if reply.now.unreadable:
+        sink.note(f"blocks of {', '.join(reply.now.unreadable)} may already be unreadable; see `dwctl heal status`")
+    if reply.now.groups_stopped:
+        sink.note(f"already without quorum: {_format_stopped_groups(reply.now)}; see `dwctl raft status`")
+    for caveat in reply.doubts:
         sink.note(f"the impact may be greater than shown: {caveat}")
 
 
 @app.command(epilog="Example: dwctl topology goals; dwctl topology goals photos")
 def goals(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="Only this bucket.")] = "") -> None:
     """Show whether each bucket's survival goal is met, and why."""
-    found: list[topology_pb2.GoalInfo] = []
+    statuses: list[topology_pb2.GoalInfo] = []
     more = True
     while more:
-        request = client.topology_pb.ListGoalsRequest(bucket=bucket, after=found[-1].bucket if found else "")
+        request = client.topology_pb.ListGoalsRequest(bucket=bucket, after=statuses[-1].bucket if statuses else "")
         page = client.ask(client.topology.ListGoals, request)
-        found += page.goals
+        statuses += page.goals
         more = page.more and bool(page.goals)
-    rows = ((one.bucket, one.goal, one.state, "; ".join(filter(None, (one.reason, one.remedy)))) for one in found)
+    rows = (
+        (status.bucket, status.goal, status.state, "; ".join(filter(None, (status.reason, status.remedy))))
+        for status in statuses
+    )
     columns = ("bucket", "goal", Column(name="state", is_state=True), "reason")
-    sink.table(table("survival goals", columns, rows), {"goals": [as_document(one) for one in found]})
-    if not found:
+    sink.table(table("survival goals", columns, rows), {"goals": [as_document(status) for status in statuses]})
+    if not statuses:
         sink.note("to set a goal, run: dwctl bucket survive BUCKET zone")
 
 
 @app.command(epilog="Example: dwctl topology autopilot")
 def autopilot(client: Client, sink: Output) -> None:
     """Show down nodes and when autopilot will remove them. If a removal is blocked, shows the reason."""
-    found = client.ask(client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest())
-    state = f"autopilot removes nodes that stay down for {format_duration(found.grace_seconds)}"
+    reply = client.ask(client.topology.ShowAutopilot, client.topology_pb.ShowAutopilotRequest())
+    state = f"autopilot removes nodes that stay down for {format_duration(reply.grace_seconds)}"
     off = "autopilot is off; turn it on with: dwctl settings set autopilot.enabled on"
     rows = (
-        (one.name, when(one.down_since_unix_ms), one.waits_for or "nothing (next to be removed)") for one in found.nodes
+        (node.name, when(node.down_since_unix_ms), node.waits_for or "nothing (next to be removed)")
+        for node in reply.nodes
     )
-    made = table("nodes are down", ("node", Column(name="down since", rank=1), "held back by"), rows)
-    sink.page([state if found.enabled else off], [made], as_document(found))
+    down_nodes = table("nodes are down", ("node", Column(name="down since", rank=1), "held back by"), rows)
+    sink.page([state if reply.enabled else off], [down_nodes], as_document(reply))
 
 
 def _drawn(domains: Sequence[topology_pb2.FailureDomain]) -> list[str]:
-    """Goes from the last row to the first, for a line is drawn down to each sibling that follows."""
+    """Returns labels with tree branches. Works from the last row up, because a branch depends on later siblings."""
     labels: list[str] = []
     follows: set[int] = set()
-    for one in reversed(domains):
-        stem = "".join("│ " if depth in follows else "  " for depth in range(1, one.depth))
-        twig = "" if not one.depth else "├ " if one.depth in follows else "└ "
-        name = one.name[:ID_CHARS] if one.level == "device" else one.name or "(none)"
-        labels.append(f"{stem}{twig}{'' if one.level in {'node', 'device'} else one.level + ' '}{name}")
-        follows = {depth for depth in follows if depth < one.depth} | {one.depth}
+    for domain in reversed(domains):
+        stem = "".join("│ " if depth in follows else "  " for depth in range(1, domain.depth))
+        twig = "" if not domain.depth else "├ " if domain.depth in follows else "└ "
+        name = domain.name[:ID_CHARS] if domain.level == "device" else domain.name or "(none)"
+        labels.append(f"{stem}{twig}{'' if domain.level in {'node', 'device'} else domain.level + ' '}{name}")
+        follows = {depth for depth in follows if depth < domain.depth} | {domain.depth}
     return labels[::-1]
 
 
-def _paths(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
-    """Yields "eu/z1/n1", so that each line of a pipe stands by itself."""
+def _list_paths(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
+    """Yields full paths like "eu/z1/n1", so that each line of piped output is self-contained."""
     path: list[str] = []
-    for one in domains:
-        path[one.depth :] = [one.name or "-"]
+    for domain in domains:
+        path[domain.depth :] = [domain.name or "-"]
         yield "/".join(path)
 
 
 def _notes(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
-    nodes = [one for one in domains if one.level == "node"]
-    for note in dict.fromkeys(note for one in nodes for note in one.notes):
-        yield f"{note}: {', '.join(one.name for one in nodes if note in one.notes)}"
+    nodes = [domain for domain in domains if domain.level == "node"]
+    for note in dict.fromkeys(note for domain in nodes for note in domain.notes):
+        yield f"{note}: {', '.join(domain.name for domain in nodes if note in domain.notes)}"
 
 
-def _data(cost: topology_pb2.LossCost) -> str:
+def _format_data_impact(cost: topology_pb2.LossCost) -> str:
     if not cost.HasField("fragments_spare"):
         return "-"
     return "unreadable" if cost.unreadable else f"safe, {cost.fragments_spare} spare"
 
 
-def _quorum(cost: topology_pb2.LossCost) -> str:
+def _format_quorum_impact(cost: topology_pb2.LossCost) -> str:
     if not cost.HasField("votes_spare"):
         return "-"
-    return f"lost: {_stopped(cost)}" if cost.groups_stopped else f"safe, {cost.votes_spare} spare"
+    return f"lost: {_format_stopped_groups(cost)}" if cost.groups_stopped else f"safe, {cost.votes_spare} spare"
 
 
-def _stopped(cost: topology_pb2.LossCost) -> str:
+def _format_stopped_groups(cost: topology_pb2.LossCost) -> str:
     if cost.control_stopped:
         return "control"
     return counted(cost.groups_stopped, "group")

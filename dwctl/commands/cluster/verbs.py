@@ -1,4 +1,4 @@
-"""dwctl cluster: the state of the whole, and a recount of what is stored."""
+"""dwctl cluster: shows the cluster's status and verifies its redundancy."""
 
 from __future__ import annotations
 
@@ -49,20 +49,20 @@ def status(
     if watch and sink.on_terminal:
         console = sink.console()
 
-        def page(found: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
-            return status_page.for_people(found, width=console.width, height=height)
+        def page(reply: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
+            return status_page.for_people(reply, width=console.width, height=height)
 
         show(console, follow(lambda: admin(context), cluster_status), page)
         return
     with admin(context) as client:
-        found = cluster_status(client)
+        reply = cluster_status(client)
     if sink.on_terminal:
-        sink.console().print(status_page.for_people(found, width=sink.console().width))
+        sink.console().print(status_page.for_people(reply, width=sink.console().width))
     else:
-        lines = (status_page.title(found), *status_page.head(found), *status_page.reasons(found))
-        sink.page(lines, status_page.tables(found), as_document(found))
+        lines = (status_page.title(reply), *status_page.head(reply), *status_page.reasons(reply))
+        sink.page(lines, status_page.tables(reply), as_document(reply))
     if check:
-        raise typer.Exit(CHECK_EXITS.get(found.health, Exit.FAILED))
+        raise typer.Exit(CHECK_EXITS.get(reply.health, Exit.FAILED))
 
 
 @app.command(epilog="Example: dwctl cluster verify --pages")
@@ -82,15 +82,15 @@ def verify(
         ended = follow_job(client, sink, job)
     if ended.state != "done":
         concluded(ended, sink)
-    found = json.loads(ended.result)
+    stats = json.loads(ended.result)
     sink.value(
-        found,
+        stats,
         (
-            f"{counted(found['blocks_done'], 'block', commas=True)}: {found['fragments_found']:,} of "
-            f"{counted(found['fragments_expected'], 'fragment', commas=True)} found, {found['fragments_bad']:,} bad\n"
-            f"{counted(found['blocks_degraded'], 'block', commas=True)} not fully redundant, "
-            f"{found['blocks_unreadable']:,} unreadable, {found['blocks_unknown']:,} unknown (a device did not respond)"
+            f"{counted(stats['blocks_done'], 'block', commas=True)}: {stats['fragments_found']:,} of "
+            f"{counted(stats['fragments_expected'], 'fragment', commas=True)} found, {stats['fragments_bad']:,} bad\n"
+            f"{counted(stats['blocks_degraded'], 'block', commas=True)} not fully redundant, "
+            f"{stats['blocks_unreadable']:,} unreadable, {stats['blocks_unknown']:,} unknown (a device did not respond)"
         ),
     )
-    if found["blocks_degraded"] or found["blocks_unreadable"] or found["blocks_unknown"]:
+    if stats["blocks_degraded"] or stats["blocks_unreadable"] or stats["blocks_unknown"]:
         raise typer.Exit(1)

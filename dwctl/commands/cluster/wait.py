@@ -1,4 +1,4 @@
-"""dwctl wait: holds a script until the cluster is as it needs it."""
+"""dwctl wait: blocks until the cluster meets the given conditions."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def wait(
     context: ContextOption = None,
 ) -> None:
     """Wait until all conditions are met at the same time. On timeout, exits 1, or 5 if no node responds."""
-    looks = {text: parse_condition(text) for text in conditions}
+    checks = {text: parse_condition(text) for text in conditions}
     try:
-        findings = wait_until(lambda: admin(context), looks, time.monotonic() + parse_duration(timeout), sink.note)
+        findings = wait_until(lambda: admin(context), checks, time.monotonic() + parse_duration(timeout), sink.note)
     except KeyboardInterrupt:
         sink.interrupted("stopped waiting", "the cluster is not affected; rerun the command to keep waiting")
         raise

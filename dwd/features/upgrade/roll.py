@@ -218,7 +218,7 @@ class RollKind:
         )
 
     def _require_change(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
-        """The pre-flight would block this too. But an upgrade of regions has to tell it from a blocker."""
+        """Raises Conflict if there is nothing to upgrade. A multi-region upgrade must tell this from a blocker."""
         finalized = Release.parse(spec.target).series == self._series().name
         if finalized and all(node.release == spec.target for node in snapshot.nodes.values()):
             raise Conflict(NOTHING_TO_DO, f"every node already runs {spec.target}", hint="see `dwctl node list`")

@@ -1,4 +1,4 @@
-"""The worker by which a node scans itself.
+"""Runs a node's periodic vulnerability scan of itself.
 
 Invariants: the gauges and `latest` never call a scan clean that is overdue, or that was made of other components.
 """
@@ -32,7 +32,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.worker import Progress
 
 RETRY_SECONDS = 900
-"""After a scan with a doubt."""
+"""How soon an incomplete scan is repeated."""
 RECORD_SECONDS = 10.0
 UNTOLD_MAX = 10
 
@@ -50,7 +50,7 @@ class Plan:
 
 
 @frozen
-class _Kept:
+class _SavedScan:
     scan: Scan
     inputs: str
     """A hash of all that the scan was made from."""
@@ -72,11 +72,11 @@ class ScanWatch:
         clock: Clock,
     ) -> None:
         self._plan, self._components, self._files, self._meta, self._clock = plan, components, files, meta, clock
-        self._kept: _Kept | None = None
-        self._untold: list[commands.RecordEvent] = []
+        self._kept: _SavedScan | None = None
+        self._pending_events: list[commands.RecordEvent] = []
 
     def latest(self) -> NodeScan | None:
-        """Returns None until the node knows what it runs, and has a scan of that."""
+        """Returns the latest scan of the running components, or None before there is one."""
         if self._kept is None:
             return None
         scan, verdict, doubts = self._kept.scan, self._kept.scan.verdict, self._kept.scan.doubts
@@ -105,25 +105,25 @@ class ScanWatch:
             scan = await asyncio.to_thread(
                 evaluate, components, known, now_unix_ms=now, fail_on=plan.fail_on, ignores=ignores, before=before
             )
-            self._kept = kept = _Kept(scan=scan, inputs=inputs)
-            self._untold = [*self._untold, *_events(plan.node, scan, before)][-UNTOLD_MAX:]
-            await asyncio.to_thread(lambda: self._files.write_durably(plan.kept_at, to_json(kept)))
-        await self._tell()
+            self._kept = saved = _SavedScan(scan=scan, inputs=inputs)
+            self._pending_events = [*self._pending_events, *_build_events(plan.node, scan, before)][-UNTOLD_MAX:]
+            await asyncio.to_thread(lambda: self._files.write_durably(plan.kept_at, to_json(saved)))
+        await self._record_events()
         return Progress.IDLE
 
-    async def _tell(self) -> None:
+    async def _record_events(self) -> None:
         """A node that has just started knows no version of control yet, and is refused. It tells the next time."""
         try:
-            while self._untold:
-                await self._meta.control(self._untold[0], deadline=self._clock.monotonic() + RECORD_SECONDS)
-                del self._untold[0]
+            while self._pending_events:
+                await self._meta.control(self._pending_events[0], deadline=self._clock.monotonic() + RECORD_SECONDS)
+                del self._pending_events[0]
         except Conflict as error:
             if error.code != TOO_EARLY:
                 raise
 
-    def _load(self) -> _Kept | None:
+    def _load(self) -> _SavedScan | None:
         with suppress(NotFound, StorageFailed, Corrupt):
-            return from_json(_Kept, self._files.read(self._plan.kept_at))
+            return from_json(_SavedScan, self._files.read(self._plan.kept_at))
         return None
 
     def _look(self, components: Sequence[Component], now: int) -> tuple[tuple[Ignore, ...], AdvisorySet, str]:
@@ -133,7 +133,13 @@ class ScanWatch:
             ignores, trouble = ignores_of(plan.ignore, now), AdvisorySet()
         except InvalidArgument as error:
             ignores, trouble = (), AdvisorySet(doubts=(error.message,))
-        inputs: list[object] = [VERSION, plan, components, trouble, [one for one in ignores if one.until >= today]]
+        inputs: list[object] = [
+            VERSION,
+            plan,
+            components,
+            trouble,
+            [ignore for ignore in ignores if ignore.until >= today],
+        ]
         if isinstance(plan.source, Offline):
             with suppress(OSError):
                 stat = plan.source.path.stat()
@@ -147,12 +153,12 @@ class ScanWatch:
         return (self._clock.unix_ms() - scan.scanned_unix_ms) / 1000
 
 
-def _events(node: str, scan: Scan, before: Scan | None) -> Iterator[commands.RecordEvent]:
-    failing = [one for one in scan.findings if one.fails]
-    failed = {one.id for one in before.findings if one.fails} if before else set()
+def _build_events(node: str, scan: Scan, before: Scan | None) -> Iterator[commands.RecordEvent]:
+    failing = [finding for finding in scan.findings if finding.fails]
+    failed = {finding.id for finding in before.findings if finding.fails} if before else set()
     about, key = (subjects.node(node),), f"advisories/{node}/{scan.scanned_unix_ms}"
-    if new := [one for one in failing if one.id not in failed]:
-        names = first_few(dict.fromkeys(one.component for one in new))
+    if new := [finding for finding in failing if finding.id not in failed]:
+        names = first_few(dict.fromkeys(finding.component for finding in new))
         text = f"{node} runs components with known vulnerabilities ({severity_counts(new)}): {names}"
         yield commands.RecordEvent(
             kind="advisories.found", text=text, about=about, severity=commands.Severity.WARNING, key=key

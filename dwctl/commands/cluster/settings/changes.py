@@ -1,4 +1,4 @@
-"""What every verb that changes settings does: plan, show, ask, change, and tell where it took effect."""
+"""Plans, confirms and applies settings changes, and reports which nodes applied them."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ def change_settings(
     dry_run: bool = False,
     yes: bool = False,
 ) -> None:
-    """Shows the plan and asks first where there is a `question`, or where the cluster names a danger. What was shown
-    is then carried out, or nothing. Raises DwError.
+    """Applies a settings change. Raises DwError.
+
+    Asks for confirmation if there is a `question` or the cluster reports a danger. In that case it applies exactly the
+    plan that was shown, or nothing.
     """
     plan = client.ask(client.settings.PlanSettings, request)
     if dry_run or not plan.changes:
@@ -42,44 +44,50 @@ def change_settings(
             if plan.changes
             else "nothing to change: the settings already have these values"
         )
-        sink.value(as_document(plan), "\n".join((*_plan_lines(plan), last)))
+        sink.value(as_document(plan), "\n".join((*_describe_plan(plan), last)))
         return
     asks = bool(question or plan.dangers)
     if asks:
-        sink.note("\n".join(_plan_lines(plan)))
+        sink.note("\n".join(_describe_plan(plan)))
         confirm(question or "Continue?", yes=yes)
         request.if_version = plan.base_version
-    done = client.change(client.settings.ChangeSettings, request)
-    sink.value(as_document(done), "\n".join((*(() if asks else _plan_lines(done)), *_outcome_lines(done))))
+    applied = client.change(client.settings.ChangeSettings, request)
+    sink.value(
+        as_document(applied), "\n".join((*(() if asks else _describe_plan(applied)), *_describe_outcome(applied)))
+    )
 
 
 def subject(name: str, scope: str) -> str:
-    """Returns "heal.pace" or "heal.pace of node n3"."""
+    """Returns "heal.pace" or "heal.pace for node n3"."""
     return f"{name} for {scope}" if scope else name
 
 
 def node_lines(nodes: Iterable[settings_pb2.SettingOnNode]) -> Iterator[str]:
-    """Names the nodes that do not work with the value they should, each with the reason."""
-    every = list(nodes)
-    for one in every[:NODES_NAMED]:
-        uses = f"it uses {one.uses} instead of {one.should_use}; " if one.uses else ""
-        yield f"  {one.node} is {one.state}: {uses}{one.why}"
-    if len(every) > NODES_NAMED:
-        yield f"  and {len(every) - NODES_NAMED} more; pass --json to list all"
+    """Yields a line for each node that does not use the expected value, with the reason."""
+    lagging = list(nodes)
+    for entry in lagging[:NODES_NAMED]:
+        uses = f"it uses {entry.uses} instead of {entry.should_use}; " if entry.uses else ""
+        yield f"  {entry.node} is {entry.state}: {uses}{entry.why}"
+    if len(lagging) > NODES_NAMED:
+        yield f"  and {len(lagging) - NODES_NAMED} more; pass --json to list all"
 
 
-def _plan_lines(plan: settings_pb2.SettingsChange) -> Iterator[str]:
-    for one in plan.effects:
-        yield f"{subject(one.name, one.scope)}: {one.before} ({one.before_source}) -> {one.after} ({one.after_source})"
+def _describe_plan(plan: settings_pb2.SettingsChange) -> Iterator[str]:
+    for effect in plan.effects:
+        yield f"{subject(effect.name, effect.scope)}: {effect.before} ({effect.before_source}) -> {effect.after} ({effect.after_source})"
     yield from plan.notes
     yield from (f"{danger} A rollback cannot undo this." for danger in plan.dangers)
 
 
-def _outcome_lines(done: settings_pb2.SettingsChange) -> Iterator[str]:
-    made = f"version {done.version}" if done.version else "changed (no history is kept until the cluster is upgraded)"
-    if done.pending:
-        yield f"{made}; confirmed by {done.nodes - len(done.pending)} of {counted(done.nodes, 'node')}"
-        yield from node_lines(done.pending)
+def _describe_outcome(applied: settings_pb2.SettingsChange) -> Iterator[str]:
+    summary = (
+        f"version {applied.version}"
+        if applied.version
+        else "changed (no history is kept until the cluster is upgraded)"
+    )
+    if applied.pending:
+        yield f"{summary}; confirmed by {applied.nodes - len(applied.pending)} of {counted(applied.nodes, 'node')}"
+        yield from node_lines(applied.pending)
         yield "Pending nodes apply the change when they hear from the cluster; check with `dwctl settings explain`."
     else:
-        yield f"{made}; in effect on {counted(done.nodes, 'node')}" if done.nodes else made
+        yield f"{summary}; in effect on {counted(applied.nodes, 'node')}" if applied.nodes else summary

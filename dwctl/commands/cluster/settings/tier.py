@@ -23,11 +23,11 @@ app = typer.Typer(
 @app.command(epilog="Example: dwctl cluster tier show")
 def show(client: Client, sink: Output) -> None:
     """Show the tier and the settings that it determines."""
-    found = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
-    tier = next(one for one in found.settings if one.name == TIER_SETTING)
-    given = [one for one in found.settings if one.source == "tier"]
-    document = {"tier": tier.value, "settings": [as_document(one) for one in given]}
-    rows = [(one.name, one.source, one.value) for one in (tier, *given)]
+    reply = client.ask(client.settings.ListClusterSettings, client.settings_pb.ListClusterSettingsRequest())
+    tier = next(setting for setting in reply.settings if setting.name == TIER_SETTING)
+    from_tier = [setting for setting in reply.settings if setting.source == "tier"]
+    document = {"tier": tier.value, "settings": [as_document(setting) for setting in from_tier]}
+    rows = [(setting.name, setting.source, setting.value) for setting in (tier, *from_tier)]
     sink.table(table("settings", ("setting", "from", "value"), rows), document)
 
 

@@ -36,7 +36,7 @@ OneSettingArgument = Annotated[str, typer.Argument(help="Only this setting.")]
 
 @frozen
 class Scope:
-    """What a value holds for. With nothing named, that is the cluster."""
+    """The scope of a setting's value. If all fields are empty, it is the whole cluster."""
 
     node: Annotated[str, typer.Option(help="Scope to this node.")] = ""
     bucket: Annotated[str, typer.Option(help="Scope to this bucket.")] = ""
@@ -55,12 +55,12 @@ def list_(
     For the settings in a node's configuration file, use `dwctl config show`.
     """
     request = client.settings_pb.ListClusterSettingsRequest(**asdict(scope))
-    found = client.ask(client.settings.ListClusterSettings, request)
-    shown = [one for one in found.settings if not (changed and one.source == "default")]
-    rows = [(one.name, one.scope or "cluster", one.source, one.value) for one in shown]
-    document = {**as_document(found), "settings": [as_document(one) for one in shown]}
+    reply = client.ask(client.settings.ListClusterSettings, request)
+    shown = [setting for setting in reply.settings if not (changed and setting.source == "default")]
+    rows = [(setting.name, setting.scope or "cluster", setting.source, setting.value) for setting in shown]
+    document = {**as_document(reply), "settings": [as_document(setting) for setting in shown]}
     sink.table(table("settings", ("setting", "for", Column(name="from", rank=1), "value"), rows), document)
-    sink.note(f"version {found.version}; run `dwctl settings explain SETTING` for details")
+    sink.note(f"version {reply.version}; run `dwctl settings explain SETTING` for details")
 
 
 @app.command(epilog="Example: dwctl settings get scrub.period; dwctl settings get heal.pace --node n2")
@@ -69,8 +69,8 @@ def get(client: Client, sink: Output, setting: SettingArgument, scope: Scope = S
     if not setting:
         raise InvalidArgument("settings.unknown", "the setting name is empty", hint="run `dwctl settings list`")
     request = client.settings_pb.ListClusterSettingsRequest(name=setting, **asdict(scope))
-    found = client.ask(client.settings.ListClusterSettings, request)
-    sink.value({**as_document(found.settings[0]), "version": found.version}, found.settings[0].value)
+    reply = client.ask(client.settings.ListClusterSettings, request)
+    sink.value({**as_document(reply.settings[0]), "version": reply.version}, reply.settings[0].value)
 
 
 @app.command(
@@ -91,7 +91,7 @@ def set_(
 
     Prompts for confirmation only if a change has effects that a rollback cannot undo.
     """
-    pairs = _pairs(values)
+    pairs = _parse_pairs(values)
     request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)
     for name, value in pairs:
         request.wishes.add(name=name, value=value, **asdict(scope))
@@ -120,8 +120,8 @@ def unset(
 def explain(client: Client, sink: Output, setting: SettingArgument, scope: Scope = Scope()) -> None:
     """Show a setting's value, source and effect. Also shows when it last changed and whether every node uses it."""
     request = client.settings_pb.ExplainSettingRequest(name=setting, **asdict(scope))
-    found = client.ask(client.settings.ExplainSetting, request)
-    sink.value(as_document(found), "\n".join(explanation_lines(found)))
+    explanation = client.ask(client.settings.ExplainSetting, request)
+    sink.value(as_document(explanation), "\n".join(explanation_lines(explanation)))
 
 
 @app.command(epilog="Example: dwctl settings history; dwctl settings history heal.pace")
@@ -135,7 +135,7 @@ def history(
 ) -> None:
     """List settings changes with their author and time, newest first."""
     request = client.settings_pb.ListSettingVersionsRequest(name=setting, limit=limit)
-    found = client.ask(client.settings.ListSettingVersions, request)
+    reply = client.ask(client.settings.ListSettingVersions, request)
     columns = (
         Column(name="version", is_number=True),
         Column(name="when", rank=2),
@@ -149,14 +149,14 @@ def history(
             when(version.changed_unix_ms),
             version.by,
             version.reason or "-",
-            f"{subject(one.name, one.scope)}: {one.before or 'unset'} -> {one.after or 'unset'}",
+            f"{subject(change.name, change.scope)}: {change.before or 'unset'} -> {change.after or 'unset'}",
         )
-        for version in found.versions
-        for one in version.changes
+        for version in reply.versions
+        for change in version.changes
     ]
-    sink.table(table("changes", columns, rows), as_document(found))
-    if found.more:
-        sink.note(f"pass --limit 0 to show earlier versions; you can roll back as far as version {found.oldest}")
+    sink.table(table("changes", columns, rows), as_document(reply))
+    if reply.more:
+        sink.note(f"pass --limit 0 to show earlier versions; you can roll back as far as version {reply.oldest}")
 
 
 @app.command(epilog="Example: dwctl settings rollback heal.pace; dwctl settings rollback --to 12 --dry-run")
@@ -182,32 +182,32 @@ def rollback(
 
 
 def explanation_lines(found: settings_pb2.SettingExplanation) -> Iterator[str]:
-    """Yields the lines for people."""
+    """Yields a human-readable explanation of the setting."""
     setting = found.setting
     yield f"{subject(setting.name, setting.scope)} is {setting.value}"
     yield f"  {found.affects}"
-    yield f"from       {_source(setting.source, found.tier)}"
+    yield f"from       {_describe_source(setting.source, found.tier)}"
     if found.overridden:
         yield "overrides  " + ", ".join(
-            f"{one.value} from {_source(one.source, found.tier)}" for one in found.overridden
+            f"{entry.value} from {_describe_source(entry.source, found.tier)}" for entry in found.overridden
         )
     if found.own_values:
-        named = [f"{one.value} for {one.scope}" for one in found.own_values[:NODES_NAMED]]
+        named = [f"{entry.value} for {entry.scope}" for entry in found.own_values[:NODES_NAMED]]
         more = len(found.own_values) - len(named)
         yield f"except     {', '.join(named)}" + (f", and {more} more" if more else "")
-    yield f"since      {_since(found)}"
+    yield f"since      {_describe_last_change(found)}"
     if found.since_reason:
         yield f"reason     {found.since_reason}"
     yield f"accepts    {found.allowed}" + (f"; can also be set per {found.per}" if found.per else "")
     if found.ineffective:
         yield f"no effect  {found.ineffective}"
-    behind = [one for one in found.nodes if one.state != "current"]
-    sure = f"{len(found.nodes) - len(behind)} of {counted(len(found.nodes), 'node')}"
-    yield f"in effect  {'not everywhere' if behind else 'yes'}: confirmed by {sure}"
+    behind = [entry for entry in found.nodes if entry.state != "current"]
+    confirmed = f"{len(found.nodes) - len(behind)} of {counted(len(found.nodes), 'node')}"
+    yield f"in effect  {'not everywhere' if behind else 'yes'}: confirmed by {confirmed}"
     yield from node_lines(behind)
 
 
-def _pairs(words: list[str]) -> list[tuple[str, str]]:
+def _parse_pairs(words: list[str]) -> list[tuple[str, str]]:
     match words:
         case [name, value] if "=" not in name:
             return [(name, value)]
@@ -218,11 +218,11 @@ def _pairs(words: list[str]) -> list[tuple[str, str]]:
             raise InvalidArgument("settings.no_value", "each setting needs exactly one value", hint=hint)
 
 
-def _source(source: str, tier: str) -> str:
+def _describe_source(source: str, tier: str) -> str:
     return {"default": "the default", "tier": f"the {tier} tier"}.get(source, f"the {source}")
 
 
-def _since(found: settings_pb2.SettingExplanation) -> str:
-    if found.since_version:
-        return f"{when(found.since_unix_ms)}, version {found.since_version}, by {found.since_by}"
-    return when(found.since_unix_ms) if found.since_unix_ms else "the start of the retained history"
+def _describe_last_change(explanation: settings_pb2.SettingExplanation) -> str:
+    if explanation.since_version:
+        return f"{when(explanation.since_unix_ms)}, version {explanation.since_version}, by {explanation.since_by}"
+    return when(explanation.since_unix_ms) if explanation.since_unix_ms else "the start of the retained history"

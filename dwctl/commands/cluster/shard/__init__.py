@@ -1,1 +1,1 @@
-"""dwctl shard: the ranges of keys, their load, and splitting, merging and moving them."""
+"""dwctl shard: shows key ranges and their load, and splits, merges and moves them."""

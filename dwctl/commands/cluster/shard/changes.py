@@ -27,8 +27,8 @@ def split(
 
     Splits at the load median, or at the key median if the shard is idle.
     """
-    named = _key_hex(at) if at else ""
-    key = named or _load_median(client, sink, shard, force=flags.force)
+    named = _encode_key(at) if at else ""
+    key = named or _fetch_load_median(client, sink, shard, force=flags.force)
     arguments = {"shard": str(shard), **({"at": key} if key else {})}
     run_job(client, sink, "shard.split", arguments, flags)
 
@@ -55,8 +55,8 @@ def move(
     run_job(client, sink, "shard.move", arguments, flags)
 
 
-def _key_hex(at: str) -> str:
-    """Raises InvalidArgument."""
+def _encode_key(at: str) -> str:
+    """Encodes BUCKET/KEY as a hexadecimal shard key. Raises InvalidArgument."""
     bucket, _, key = at.partition("/")
     try:
         encoded = f"{bucket}\0{key}".encode()
@@ -69,11 +69,11 @@ def _key_hex(at: str) -> str:
     return encoded.hex()
 
 
-def _load_median(client: Client, sink: Output, shard: int, *, force: bool) -> str:
+def _fetch_load_median(client: Client, sink: Output, shard: int, *, force: bool) -> str:
     """Returns the load median in hex, or nothing to use the key median. Raises SafetyRefused for a single hot key."""
-    found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
-    if found.spread == "single key" and not force:
+    reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
+    if reply.spread == "single key" and not force:
         hint = "cache that key or spread it over several; or pass --force to split at the key median, or --at KEY"
-        raise SafetyRefused("shard.single_hot_key", found.spread_words, hint=hint)
-    sink.note(found.spread_words + ("" if found.load_median_hex else "; using the key median"))
-    return found.load_median_hex
+        raise SafetyRefused("shard.single_hot_key", reply.spread_words, hint=hint)
+    sink.note(reply.spread_words + ("" if reply.load_median_hex else "; using the key median"))
+    return reply.load_median_hex

@@ -1,4 +1,4 @@
-"""dwctl shard mode: explain, set, pause and resume what the cluster does about shards by itself."""
+"""dwctl shard mode: explains, sets, pauses and resumes automatic sharding."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ MODES = "manual, conservative, moderate, aggressive, predictive, or intelligent 
 @app.command(epilog="Example: dwctl shard mode explain")
 def explain(client: Client, sink: Output) -> None:
     """Explain the active mode, its limits and its budget. Also lists the criteria of all modes."""
-    found = client.ask(client.shards.ExplainShardMode, client.shards_pb.ExplainShardModeRequest())
-    sink.page(_lines(found), [criteria_table(found.criteria)], as_document(found))
+    reply = client.ask(client.shards.ExplainShardMode, client.shards_pb.ExplainShardModeRequest())
+    sink.page(_describe_mode(reply), [criteria_table(reply.criteria)], as_document(reply))
 
 
 @app.command("set", epilog="Example: dwctl shard mode set predictive; dwctl shard mode set aggressive --advise")
@@ -58,14 +58,14 @@ def resume(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
 def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
     rows = (
         (
-            one.mode,
-            one.nodes or "-",
-            f"{one.split_at:.0%} for {one.hot_windows}" if one.split_at else "never",
-            f"{one.merge_below:.0%} for {one.cold_windows:,}" if one.merge_below else "never",
-            "yes" if one.split_at else "no",
-            "yes" if one.forecasts else "no",
+            rule.mode,
+            rule.nodes or "-",
+            f"{rule.split_at:.0%} for {rule.hot_windows}" if rule.split_at else "never",
+            f"{rule.merge_below:.0%} for {rule.cold_windows:,}" if rule.merge_below else "never",
+            "yes" if rule.split_at else "no",
+            "yes" if rule.forecasts else "no",
         )
-        for one in criteria
+        for rule in criteria
     )
     return table("modes", ("mode", "nodes", "splits at", "merges below", "moves", "forecasts"), rows)
 
@@ -77,15 +77,15 @@ def _change(client: Client, sink: Output, values: dict[str, str | None], dry_run
     change_settings(client, sink, request, dry_run=dry_run)
 
 
-def _lines(found: shards_pb2.ExplainShardModeReply) -> Iterator[str]:
-    picked = f", selected by {found.chosen} for {counted(found.nodes, 'node')}" if found.chosen != found.mode else ""
-    yield f"The mode is {found.mode}{picked}."
-    if found.paused:
+def _describe_mode(reply: shards_pb2.ExplainShardModeReply) -> Iterator[str]:
+    picked = f", selected by {reply.chosen} for {counted(reply.nodes, 'node')}" if reply.chosen != reply.mode else ""
+    yield f"The mode is {reply.mode}{picked}."
+    if reply.paused:
         yield "Automatic changes are paused until you run `dwctl shard mode resume`."
-    if found.dry_run:
+    if reply.dry_run:
         yield "Advisory only: decisions are recorded in `dwctl shard history`, and no jobs are started."
-    yield "Limits per shard: " + ", ".join(found.limits) + "."
-    left = f" ({format_duration(found.gap_left_seconds)} remaining)" if found.gap_left_seconds else ""
-    yield f"The minimum interval between changes is {format_duration(found.gap_seconds)}{left}."
-    yield f"Move budget: {found.spent_keys:,} of {found.budget_keys:,} keys per 24 hours used."
-    yield f"Percentages are relative to the shards.split_* settings; `for` counts {found.window_seconds} s windows."
+    yield "Limits per shard: " + ", ".join(reply.limits) + "."
+    left = f" ({format_duration(reply.gap_left_seconds)} remaining)" if reply.gap_left_seconds else ""
+    yield f"The minimum interval between changes is {format_duration(reply.gap_seconds)}{left}."
+    yield f"Move budget: {reply.spent_keys:,} of {reply.budget_keys:,} keys per 24 hours used."
+    yield f"Percentages are relative to the shards.split_* settings; `for` counts {reply.window_seconds} s windows."

@@ -20,7 +20,7 @@ app = typer.Typer()
 ShardArgument = Annotated[int, typer.Argument(min=1, max=GROUP_MAX, help="Shard number from `dwctl shard list`.")]
 AnyShardArgument = Annotated[int | None, typer.Argument(min=1, max=GROUP_MAX, help="Only this shard.")]
 RATE_LEAST = 0.1
-"""A table shows no smaller rate than this, other than 0."""
+"""The smallest nonzero rate that a table shows."""
 SHARD = Column(name="shard", is_number=True)
 CHECKS_SHOWN = 10
 
@@ -28,7 +28,7 @@ CHECKS_SHOWN = 10
 @app.command("list", epilog="Example: dwctl shard list")
 def list_(client: Client, sink: Output) -> None:
     """List shards in key order, with size and load. A shard is due to split at 100% pressure."""
-    found = client.ask(client.shards.ListShards, client.shards_pb.ListShardsRequest())
+    reply = client.ask(client.shards.ListShards, client.shards_pb.ListShardsRequest())
     columns = (
         SHARD,
         "from",
@@ -42,14 +42,14 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="pressure", is_number=True),
         Column(name="job", rank=1),
     )
-    sink.table(table("shards", columns, map(_row, found.shards)), as_document(found))
+    sink.table(table("shards", columns, map(_format_row, reply.shards)), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl shard show 1")
 def show(client: Client, sink: Output, shard: ShardArgument) -> None:
     """Show a shard's key range, members, size, load and best split point."""
-    found = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
-    sink.value(as_document(found), "\n".join(f"{name:<10}{text}" for name, text in _facts(found)))
+    reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
+    sink.value(as_document(reply), "\n".join(f"{name:<10}{text}" for name, text in _describe_shard(reply)))
 
 
 @app.command(epilog="Example: dwctl shard hot; dwctl shard hot 1 --limit 100")
@@ -63,13 +63,13 @@ def hot(
 
     Covers the last one or two measurement windows. The true rate may be lower by up to the error shown.
     """
-    found = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
+    reply = client.ask(client.shards.ListHotKeys, client.shards_pb.ListHotKeysRequest(shard=shard, limit=limit))
     columns = (Column(name="key"), SHARD, *(Column(name=n, is_number=True) for n in ("ops/s", "error", "of shard")))
-    rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in found.keys)
-    sink.table(table("recently used keys", columns, rows), as_document(found))
-    if found.unlisted:
-        sink.note(f"no other key exceeded {rate(max(found.unlisted, RATE_LEAST))} operations per second")
-    for remark in found.remarks:
+    rows = ((k.key, str(k.shard), rate(k.operations), rate(k.error), f"{k.share:.0%}") for k in reply.keys)
+    sink.table(table("recently used keys", columns, rows), as_document(reply))
+    if reply.unlisted:
+        sink.note(f"no other key exceeded {rate(max(reply.unlisted, RATE_LEAST))} operations per second")
+    for remark in reply.remarks:
         sink.note(remark)
 
 
@@ -82,17 +82,27 @@ def history(
 ) -> None:
     """Show automatic shard decisions and the reasons for them. For all shard changes, use `dwctl events`."""
     request = client.shards_pb.ListShardDecisionsRequest(shard=shard, limit=limit)
-    found = client.ask(client.shards.ListShardDecisions, request)
-    if sink.on_terminal and found.decisions:
-        sink.value(as_document(found), "\n\n".join("\n".join(_decision(one)) for one in found.decisions))
+    reply = client.ask(client.shards.ListShardDecisions, request)
+    if sink.on_terminal and reply.decisions:
+        sink.value(
+            as_document(reply), "\n\n".join("\n".join(_describe_decision(decision)) for decision in reply.decisions)
+        )
         return
     rows = (
-        (when(one.unix_ms), str(one.shard), one.mode, one.seen, "; ".join(one.considered), one.chosen, one.job or "-")
-        for one in found.decisions
+        (
+            when(decision.unix_ms),
+            str(decision.shard),
+            decision.mode,
+            decision.seen,
+            "; ".join(decision.considered),
+            decision.chosen,
+            decision.job or "-",
+        )
+        for decision in reply.decisions
     )
     columns = ("when", SHARD, "mode", "seen", "considered", "chosen", "job")
-    sink.table(table("decisions", columns, rows), as_document(found))
-    if not found.decisions:
+    sink.table(table("decisions", columns, rows), as_document(reply))
+    if not reply.decisions:
         sink.note("for manual splits and merges, see `dwctl events --kind shard`")
 
 
@@ -107,81 +117,85 @@ def forecast(client: Client, sink: Output, shard: AnyShardArgument = None) -> No
 
     For a single shard, also compares past forecasts with the actual load.
     """
-    found = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
-    if not found.shards:
-        sink.value(as_document(found), f"no forecast yet: the first one is due within {found.window_seconds} s")
+    reply = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
+    if not reply.shards:
+        sink.value(as_document(reply), f"no forecast yet: the first one is due within {reply.window_seconds} s")
         return
-    acts = "splits shards before they reach it" if found.mode == "predictive" else "does not act on forecasts"
+    acts = "splits shards before they reach it" if reply.mode == "predictive" else "does not act on forecasts"
     lines = (
-        f"The limit is {found.limit:,.0f} operations per second. The {found.mode} mode {acts}.",
-        f"Forecasts do not trigger a split if the shard's past forecasts were off by more than {found.error_max:.0%}.",
+        f"The limit is {reply.limit:,.0f} operations per second. The {reply.mode} mode {acts}.",
+        f"Forecasts do not trigger a split if the shard's past forecasts were off by more than {reply.error_max:.0%}.",
     )
-    checks = found.shards[0].checks[-CHECKS_SHOWN:]
-    sink.page(lines, [_forecasts(found), *([_checks(checks)] if checks else [])], as_document(found))
+    checks = reply.shards[0].checks[-CHECKS_SHOWN:]
+    sink.page(
+        lines, [_build_forecast_table(reply), *([_build_checks_table(checks)] if checks else [])], as_document(reply)
+    )
 
 
-def _row(one: shards_pb2.ShardInfo) -> tuple[str, ...]:
+def _format_row(shard: shards_pb2.ShardInfo) -> tuple[str, ...]:
     figures = (
-        f"{one.objects:,}",
-        format_bytes(one.bytes),
-        rate(one.load.operations),
-        format_bytes(round(one.load.log_bytes)),
-        f"{one.load.processor:.2f}",
-        f"{one.pressure:.0%}",
+        f"{shard.objects:,}",
+        format_bytes(shard.bytes),
+        rate(shard.load.operations),
+        format_bytes(round(shard.load.log_bytes)),
+        f"{shard.load.processor:.2f}",
+        f"{shard.pressure:.0%}",
     )
     return (
-        str(one.group),
-        one.start or "(first)",
-        one.leader or "none",
-        " ".join(sorted(one.voters, key=natural)) or "-",
-        *(figure if one.leader else "?" for figure in figures),
-        f"{one.job} {one.job_kind.removeprefix('shard.')}" if one.job else "-",
+        str(shard.group),
+        shard.start or "(first)",
+        shard.leader or "none",
+        " ".join(sorted(shard.voters, key=natural)) or "-",
+        *(figure if shard.leader else "?" for figure in figures),
+        f"{shard.job} {shard.job_kind.removeprefix('shard.')}" if shard.job else "-",
     )
 
 
-def _facts(found: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str]]:
-    one, load = found.shard, found.shard.load
-    yield "shard", str(one.group)
-    yield "from", one.start or "the first key"
-    yield "before", one.end or "the end of the key space"
-    if not one.leader:
-        yield "leader", f"unreachable; see `dwctl raft status {one.group}`"
+def _describe_shard(reply: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str]]:
+    shard, load = reply.shard, reply.shard.load
+    yield "shard", str(shard.group)
+    yield "from", shard.start or "the first key"
+    yield "before", shard.end or "the end of the key space"
+    if not shard.leader:
+        yield "leader", f"unreachable; see `dwctl raft status {shard.group}`"
         return
-    yield "leader", one.leader
-    yield "voters", ", ".join(sorted(one.voters, key=natural)) + (" (pinned)" if found.pinned else "")
-    yield "size", f"{counted(one.objects, 'object', commas=True)}, {format_bytes(one.bytes)}"
+    yield "leader", shard.leader
+    yield "voters", ", ".join(sorted(shard.voters, key=natural)) + (" (pinned)" if reply.pinned else "")
+    yield "size", f"{counted(shard.objects, 'object', commas=True)}, {format_bytes(shard.bytes)}"
     yield "load", f"{rate(load.reads)} reads/s, {rate(load.writes)} writes/s"
     yield "cost", f"{format_bytes(round(load.log_bytes))}/s of log, {load.processor:.2f} cores"
-    yield "pressure", found.pressure
-    yield "keys", found.spread_words
-    if one.job:
-        yield "job", f"{one.job_kind}; see `dwctl job watch {one.job}`"
+    yield "pressure", reply.pressure
+    yield "keys", reply.spread_words
+    if shard.job:
+        yield "job", f"{shard.job_kind}; see `dwctl job watch {shard.job}`"
 
 
-def _decision(one: shards_pb2.ShardDecision) -> Iterator[str]:
-    yield f"{when(one.unix_ms)}  shard {one.shard}, {one.mode} mode"
-    yield f"  observed: {one.seen}"
-    yield from (f"  considered: {remark}" for remark in one.considered)
-    yield f"  decision: {one.chosen}" + (f" (job {one.job})" if one.job else "")
+def _describe_decision(decision: shards_pb2.ShardDecision) -> Iterator[str]:
+    yield f"{when(decision.unix_ms)}  shard {decision.shard}, {decision.mode} mode"
+    yield f"  observed: {decision.seen}"
+    yield from (f"  considered: {remark}" for remark in decision.considered)
+    yield f"  decision: {decision.chosen}" + (f" (job {decision.job})" if decision.job else "")
 
 
-def _forecasts(found: shards_pb2.ForecastShardsReply) -> Table:
-    horizon = format_duration(len(found.shards[0].ahead) * found.window_seconds)
+def _build_forecast_table(reply: shards_pb2.ForecastShardsReply) -> Table:
+    horizon = format_duration(len(reply.shards[0].ahead) * reply.window_seconds)
     figures = (Column(name=name, is_number=True) for name in ("ops/s", f"in {horizon}", "limit in", "past error"))
     rows = (
         (
-            str(one.shard),
-            rate(one.operations),
-            rate(one.ahead[-1]),
-            format_duration(one.limit_in_seconds) if one.HasField("limit_in_seconds") else "-",
-            f"{one.error:.0%}" if one.HasField("error") else "-",
-            one.state,
+            str(entry.shard),
+            rate(entry.operations),
+            rate(entry.ahead[-1]),
+            format_duration(entry.limit_in_seconds) if entry.HasField("limit_in_seconds") else "-",
+            f"{entry.error:.0%}" if entry.HasField("error") else "-",
+            entry.state,
         )
-        for one in found.shards
+        for entry in reply.shards
     )
     return table("forecasts", (SHARD, *figures, Column(name="state", is_state=True)), rows)
 
 
-def _checks(checks: list[shards_pb2.ForecastCheck]) -> Table:
+def _build_checks_table(checks: list[shards_pb2.ForecastCheck]) -> Table:
     columns = ("when", Column(name="was forecast", is_number=True), Column(name="came", is_number=True))
-    return table("checks", columns, ((when(one.unix_ms), rate(one.forecast), rate(one.actual)) for one in checks))
+    return table(
+        "checks", columns, ((when(check.unix_ms), rate(check.forecast), rate(check.actual)) for check in checks)
+    )

@@ -1,4 +1,4 @@
-"""dwctl shard: gathers its verbs."""
+"""Registers the subcommands of dwctl shard."""
 
 import typer
 

@@ -13,39 +13,39 @@ from dwd.features.vulnerabilities.core.values import Advisory, Rating
 from dwd.features.vulnerabilities.online.web import RetryPolicy, fetch
 
 PAGE_CVES = 50
-"""One CVE may list hundreds of products."""
+"""Pages are small because one CVE may list hundreds of products."""
 CVES_MAX = 5_000
-"""Of one query."""
+"""The maximum number of CVEs that one query may return."""
 
 
 class Nvd:
-    """Every call raises Unavailable or Corrupt where the answer is not whole."""
+    """A client of NVD. Every call raises Unavailable or Corrupt if the response is incomplete."""
 
     def __init__(self, url: str, patience: RetryPolicy) -> None:
         self._url, self._patience = url, patience
 
     async def about(self, products: Iterable[str]) -> list[Advisory]:
         """Returns the advisories of all versions of the products, also those to which NVD has added no CPE."""
-        found: list[Advisory] = []
+        advisories: list[Advisory] = []
         for product in sorted(products):
-            reported = await self._advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
+            reported = await self._fetch_advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})
             if not reported:  # each of them has had a CVE, so NVD has renamed it or has lost its data
                 raise Corrupt("advisories.malformed", f"no entries found for {product}")
             known = product_of(product)
             if known.cna:
-                reported |= await self._advisories(product, {"sourceIdentifier": known.cna})
+                reported |= await self._fetch_advisories(product, {"sourceIdentifier": known.cna})
             for keyword in known.keywords:
-                reported |= await self._advisories(product, {"keywordSearch": keyword})
-            found += reported.values()
-        return found
+                reported |= await self._fetch_advisories(product, {"keywordSearch": keyword})
+            advisories += reported.values()
+        return advisories
 
     async def rating(self, cve: str) -> Rating | None:
-        return next(iter([one.rating() async for one in self._cves({"cveId": cve})]), None)
+        return next(iter([record.rating() async for record in self._fetch_cves({"cveId": cve})]), None)
 
-    async def _advisories(self, product: str, query: dict[str, str]) -> dict[str, Advisory]:
-        return {cve.id: advisory async for cve in self._cves(query) if (advisory := cve.advisory(product))}
+    async def _fetch_advisories(self, product: str, query: dict[str, str]) -> dict[str, Advisory]:
+        return {cve.id: advisory async for cve in self._fetch_cves(query) if (advisory := cve.advisory(product))}
 
-    async def _cves(self, query: dict[str, str]) -> AsyncIterator[Cve]:
+    async def _fetch_cves(self, query: dict[str, str]) -> AsyncIterator[Cve]:
         start, total = 0, 1
         while start < total:
             paging = {"startIndex": str(start), "resultsPerPage": str(PAGE_CVES)}

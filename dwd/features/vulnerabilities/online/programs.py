@@ -59,54 +59,63 @@ class _Installation(ExternalModel):
 
 
 def located(pip_audit: str) -> Path:
-    """Takes a path, or a name on the PATH. Raises Unavailable."""
-    if (found := shutil.which(pip_audit)) is None:
+    """Resolves a path, or a program name on the PATH. Raises Unavailable."""
+    if (path := shutil.which(pip_audit)) is None:
         raise Unavailable("advisories.no_program", f"{pip_audit} is not installed")
-    return Path(found).resolve()
+    return Path(path).resolve()
 
 
 async def audited(program: Path, packages: Sequence[Component], osv_url: str) -> list[Advisory]:
-    """Returns advisories without ratings, each for one version. Raises Unavailable, Corrupt."""
-    found = []
+    """Runs pip-audit, and returns unrated advisories for the given versions. Raises Unavailable, Corrupt."""
+    advisories = []
     options = ("--vulnerability-service", "osv", "--osv-url", f"{osv_url.rstrip('/')}/query", "--format", "json")
-    for batch in _batches(packages):
+    for batch in _split_batches(packages):
         words = (str(program), *options, "--no-deps", "--disable-pip", "--strict", "--progress-spinner", "off")
         text = await _run((*words, "--cache-dir", "cache"), batch, fine={0, 1})
         audit = await asyncio.to_thread(read, _Audit, text, "the report")
-        reported = {canonicalize_name(one.name): one.vulns for one in audit.dependencies if one.vulns is not None}
+        reported = {
+            canonicalize_name(entry.name): entry.vulns for entry in audit.dependencies if entry.vulns is not None
+        }
         _require_all(batch, reported)
-        found += [_advisory(one, package) for package in batch for one in reported[canonicalize_name(package.name)]]
-    return found
+        advisories += [
+            _build_advisory(entry, package) for package in batch for entry in reported[canonicalize_name(package.name)]
+        ]
+    return advisories
 
 
 async def yanked(program: Path, packages: Sequence[Component]) -> list[Advisory]:
-    """Asks the index that pip is configured for. Raises Unavailable, also for a release that is gone; Corrupt."""
-    found = []
+    """Returns an advisory for each release that was yanked from pip's configured index.
+
+    Raises Corrupt, and Unavailable, including for a deleted release.
+    """
+    advisories = []
     options = ("--dry-run", "--no-deps", "--ignore-installed", "--only-binary", ":all:", "--report", "-", "--quiet")
-    for batch in _batches(packages):
+    for batch in _split_batches(packages):
         words = (str(program.with_name("python")), "-m", "pip", "install", *options, "--disable-pip-version-check")
         text = await _run((*words, "--no-input", "--retries", "1"), batch, fine={0})
         report = await asyncio.to_thread(read, _Installation, text, "the report")
-        reported = {canonicalize_name(one.metadata.name): one.is_yanked for one in report.install}
+        reported = {canonicalize_name(package.metadata.name): package.is_yanked for package in report.install}
         _require_all(batch, reported)
-        found += [_withdrawal(one) for one in batch if reported[canonicalize_name(one.name)]]
-    return found
+        advisories += [
+            _build_yanked_advisory(package) for package in batch if reported[canonicalize_name(package.name)]
+        ]
+    return advisories
 
 
-def _batches(packages: Iterable[Component]) -> list[list[Component]]:
-    """Both programs take one version of a package at a time."""
+def _split_batches(packages: Iterable[Component]) -> list[list[Component]]:
+    """Splits the packages into batches, because both programs accept only one version of a package per run."""
     versions: dict[str, list[Component]] = defaultdict(list)
-    for one in packages:
-        versions[one.name].append(one)
+    for package in packages:
+        versions[package.name].append(package)
     return [list(filter(None, batch)) for batch in zip_longest(*versions.values())]
 
 
 def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
-    if lacking := sorted({one.name for one in batch}.difference(answered)):
+    if lacking := sorted({package.name for package in batch}.difference(answered)):
         raise Corrupt("advisories.malformed", f"the report does not cover {first_few(lacking)}")
 
 
-def _advisory(reported: _Vulnerability, package: Component) -> Advisory:
+def _build_advisory(reported: _Vulnerability, package: Component) -> Advisory:
     subject = package.subject
     version = ordered(package.version, subject)
     later = (fix for fix in reported.fix_versions if (place := ordered(fix, subject)) and version and place > version)
@@ -125,7 +134,7 @@ def _advisory(reported: _Vulnerability, package: Component) -> Advisory:
     )
 
 
-def _withdrawal(package: Component) -> Advisory:
+def _build_yanked_advisory(package: Component) -> Advisory:
     return Advisory(
         id=f"{YANKED}{package.name}-{package.version}",
         subject=package.subject,
@@ -139,8 +148,10 @@ async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set
     try:
         with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
             pins = Path(folder, "pins.txt")
-            await asyncio.to_thread(pins.write_text, "".join(f"{one.name}=={one.version}\n" for one in packages))
-            # The loop's own way would fork the daemon, with gRPC's threads at work.
+            await asyncio.to_thread(
+                pins.write_text, "".join(f"{package.name}=={package.version}\n" for package in packages)
+            )
+            # The event loop's subprocess API would fork the daemon while gRPC threads are running.
             child = subprocess.Popen(  # noqa: ASYNC220, S603 - the operator names the program, and no shell reads words
                 [*words, "--requirement", pins.name], cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=err
             )
@@ -158,12 +169,14 @@ async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set
     except OSError as error:
         raise Unavailable("advisories.no_program", f"cannot run the program: {error.strerror}") from None
     if code not in fine or not text:
-        raise Unavailable("advisories.unreachable", _cause(complaint) or f"the program exited with status {code}")
+        raise Unavailable(
+            "advisories.unreachable", _extract_cause(complaint) or f"the program exited with status {code}"
+        )
     return text
 
 
-def _cause(complaint: str) -> str:
-    """Returns the last line of a complaint. Of a traceback it keeps the kind of error, as the text may quote a URL."""
-    last = complaint.strip().rpartition("\n")[2]
+def _extract_cause(stderr: str) -> str:
+    """Returns the last line of stderr. For a traceback it returns only the error type, as the text may quote a URL."""
+    last = stderr.strip().rpartition("\n")[2]
     kind = last.partition(":")[0]
     return sanitized(kind.rpartition(".")[2] if kind.endswith("Error") else last)

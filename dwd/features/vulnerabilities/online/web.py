@@ -1,7 +1,7 @@
-"""Fetches documents from the services of advisories.
+"""Fetches documents from advisory services.
 
-Their addresses come from a node's own file or from dwctl's command line, never from a call. So they may be private
-ones, and the proxy of the environment is used, as pip-audit uses it. The guard of addresses then sees the proxy's.
+Their URLs come from the node's config file or dwctl's command line, never from an API call, so they may be private.
+Like pip-audit, this uses the environment's proxy. The address guard then sees only the proxy's address.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from dwd.net.http.tls import client_context
 
 ANSWER_BYTES_MAX = 16 * MIB
 ATTEMPTS = 4
-_PASSING = frozenset({403, 429, 500, 502, 503, 504})
-"""NVD answers 403 to a caller who is too fast."""
+_RETRYABLE_STATUSES = frozenset({403, 429, 500, 502, 503, 504})
+"""Includes 403, which NVD returns when it rate-limits a caller."""
 
 
 @frozen
@@ -32,7 +32,7 @@ class RetryPolicy:
 
 
 async def fetch(url: str, query: Mapping[str, str], patience: RetryPolicy) -> bytes | None:
-    """Returns None where there is no such document. Raises Unavailable advisories.unreachable."""
+    """Fetches a document with retries, or returns None on 404. Raises Unavailable advisories.unreachable."""
     status = 0
     for attempt in range(ATTEMPTS):
         if attempt:
@@ -40,7 +40,7 @@ async def fetch(url: str, query: Mapping[str, str], patience: RetryPolicy) -> by
         status, body = await _get(url, query, patience.answer_seconds)
         if status in {HTTPStatus.OK, HTTPStatus.NOT_FOUND}:
             return body if status == HTTPStatus.OK else None
-        if status not in _PASSING:
+        if status not in _RETRYABLE_STATUSES:
             break
     raise Unavailable("advisories.unreachable", f"the server returned {status}")
 
