@@ -1,4 +1,4 @@
-"""dwctl context: which cluster commands talk to by default."""
+"""dwctl context: selects the cluster that commands use by default."""
 
 from __future__ import annotations
 
@@ -49,9 +49,11 @@ def use(
 ) -> None:
     """Set the current context."""
     path = contexts.resolve(cluster)
-    found = contexts.read_cluster(path)
-    called = str(found.document.get("cluster", ""))
-    chosen = name or (called if called and Path(called).name == called else path.resolve().parent.name)
+    loaded = contexts.read_cluster(path)
+    cluster_name = str(loaded.document.get("cluster", ""))
+    chosen = name or (
+        cluster_name if cluster_name and Path(cluster_name).name == cluster_name else path.resolve().parent.name
+    )
     chosen = contexts.remember(chosen, path)
     sink.value({"context": chosen, "cluster": str(path.resolve())}, f"switched to context {chosen} ({path})")
     warn_of_override()
@@ -66,8 +68,10 @@ def login(
 ) -> None:
     """Log in to a cluster with a token instead of a certificate. The secret is read from standard input."""
     with blaming("standard input", code="context.no_token"):
-        word = typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else read_secret(STANDARD_INPUT)
-    who = log_in(address, authority, word, out)
+        secret = (
+            typer.prompt("Secret", hide_input=True, err=True) if sys.stdin.isatty() else read_secret(STANDARD_INPUT)
+        )
+    who = log_in(address, authority, secret, out)
     chosen = contexts.remember(out.resolve().name, out / "cluster.json")
     sink.value(
         {"context": chosen, "token": who.name, "role": who.role},
@@ -116,34 +120,34 @@ def trust(
 @app.command(epilog="Example: dwctl context show")
 def show(sink: Output, context: ContextOption = None) -> None:
     """Show the current cluster, operator, role and certificate expiry."""
-    found = contexts.find_cluster(context)
-    if found.token is not None:
-        _show_token(sink, found)
+    cluster = contexts.find_cluster(context)
+    if cluster.token is not None:
+        _show_token(sink, cluster)
         return
-    credentials = read_credentials(found)
-    role, trouble = _role(found)
+    credentials = read_credentials(cluster)
+    role, error = _fetch_role(cluster)
     left = credentials.seconds_left(now_unix_ms())
     document = {
-        "cluster": str(found.document.get("cluster", "")),
+        "cluster": str(cluster.document.get("cluster", "")),
         "cluster_id": credentials.cluster_id,
-        "path": str(found.path),
+        "path": str(cluster.path),
         "operator": credentials.name,
         "role": role,
         "ends_unix_ms": credentials.ends_unix_ms,
         "days_left": round(left / DAY_SECONDS, 2),
-        "nodes": [node.grpc for node in found.nodes],
-        "trouble": trouble.message if trouble is not None else "",
+        "nodes": [node.grpc for node in cluster.nodes],
+        "trouble": error.message if error is not None else "",
     }
     until = f"until {when(credentials.ends_unix_ms)}" if left > 0 else f"since {when(credentials.ends_unix_ms)}"
     human = (
         f"cluster      {document['cluster']} ({credentials.cluster_id})\ncontext      "
-        f"{found.path}\noperator     {credentials.name}\nrole         "
+        f"{cluster.path}\noperator     {credentials.name}\nrole         "
         f"{role or 'unknown (no node reported it)'}\ncertificate  {time_left(left)}, {until}\nnodes        "
-        f"{', '.join(node.grpc for node in found.nodes)}"
+        f"{', '.join(node.grpc for node in cluster.nodes)}"
     )
     sink.value(document, human)
-    if trouble is not None:
-        raise trouble
+    if error is not None:
+        raise error
 
 
 def warn_of_override() -> None:
@@ -201,10 +205,10 @@ def _show_token(sink: Output, cluster: contexts.ClusterContext) -> None:
     )
 
 
-def _role(cluster: contexts.ClusterContext) -> tuple[str | None, DwError | None]:
-    """Returns the role that the cluster says, or None and why it did not say."""
+def _fetch_role(cluster: contexts.ClusterContext) -> tuple[str | None, DwError | None]:
+    """Returns the caller's role according to the cluster, or None and the error."""
     try:
-        asked = who_am_i(cluster)
+        reply = who_am_i(cluster)
     except DwError as error:
         return None, error
-    return asked.role, None
+    return reply.role, None

@@ -112,7 +112,7 @@ class ScanWatch:
         return Progress.IDLE
 
     async def _record_events(self) -> None:
-        """A node that has just started knows no version of control yet, and is refused. It tells the next time."""
+        """Records the pending events. A node that does not know the active version yet retries next time."""
         try:
             while self._pending_events:
                 await self._meta.control(self._pending_events[0], deadline=self._clock.monotonic() + RECORD_SECONDS)

@@ -74,7 +74,10 @@ def node_lines(nodes: Iterable[settings_pb2.SettingOnNode]) -> Iterator[str]:
 
 def _describe_plan(plan: settings_pb2.SettingsChange) -> Iterator[str]:
     for effect in plan.effects:
-        yield f"{subject(effect.name, effect.scope)}: {effect.before} ({effect.before_source}) -> {effect.after} ({effect.after_source})"
+        yield (
+            f"{subject(effect.name, effect.scope)}: {effect.before} ({effect.before_source}) -> "
+            f"{effect.after} ({effect.after_source})"
+        )
     yield from plan.notes
     yield from (f"{danger} A rollback cannot undo this." for danger in plan.dangers)
 

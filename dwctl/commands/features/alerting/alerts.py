@@ -1,4 +1,4 @@
-"""The verbs about alerts themselves: list, show, ack, resolve, history."""
+"""dwctl alert list, show, ack, resolve and history."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ _WHAT = Column(name="what", folded_chars=30)
 @app.command("list", epilog="Example: dwctl alert list; dwctl alert list severity=critical")
 def list_(client: Client, sink: Output, matchers: MatchersArgument = None) -> None:
     """List unresolved alerts, most severe first."""
-    found = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
-    sink.table(alerts_table(found.alerts), as_document(found))
-    if found.more:
+    reply = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
+    sink.table(alerts_table(reply.alerts), as_document(reply))
+    if reply.more:
         sink.note("more alerts exist; filter with a matcher, such as rule=NodeDown")
-    if not found.channels:
+    if not reply.channels:
         sink.note(NOBODY_IS_TOLD)
-    if found.dead_letters:
-        sink.note(f"{counted(found.dead_letters, 'message')} could not be delivered; see `dwctl alert outbox list`")
-    if found.stale:
+    if reply.dead_letters:
+        sink.note(f"{counted(reply.dead_letters, 'message')} could not be delivered; see `dwctl alert outbox list`")
+    if reply.stale:
         sink.note(STALE)
 
 
@@ -57,13 +57,13 @@ def show(
     ],
 ) -> None:
     """Show an alert's meaning, suggested action and notifications."""
-    found = client.ask(client.alerts.GetAlert, client.alerts_pb.GetAlertRequest(id=alert))
-    lines = list(_described(found))
-    if found.deliveries and not sink.as_json:
-        sink.page(lines, [deliveries_table(found.deliveries)], as_document(found))
+    reply = client.ask(client.alerts.GetAlert, client.alerts_pb.GetAlertRequest(id=alert))
+    lines = list(_describe_alert(reply))
+    if reply.deliveries and not sink.as_json:
+        sink.page(lines, [deliveries_table(reply.deliveries)], as_document(reply))
     else:
-        sink.value(as_document(found), "\n".join(lines))
-    if found.stale:
+        sink.value(as_document(reply), "\n".join(lines))
+    if reply.stale:
         sink.note(STALE)
 
 
@@ -71,16 +71,16 @@ def show(
 def ack(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOption = "") -> None:
     """Acknowledge alerts. This stops their escalations and reminders."""
     request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
-    found = client.change(client.alerts.AcknowledgeAlerts, request)
-    sink.table(alerts_table(found.alerts), as_document(found))
+    reply = client.change(client.alerts.AcknowledgeAlerts, request)
+    sink.table(alerts_table(reply.alerts), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl alert resolve a17")
 def resolve(client: Client, sink: Output, alerts: AlertsArgument, comment: CommentOption = "") -> None:
     """Resolve alerts manually. Alerts also resolve automatically when their cause clears."""
     request = client.alerts_pb.ChangeAlertsRequest(ids=alerts, comment=comment)
-    found = client.change(client.alerts.ResolveAlerts, request)
-    sink.table(alerts_table(found.alerts), as_document(found))
+    reply = client.change(client.alerts.ResolveAlerts, request)
+    sink.table(alerts_table(reply.alerts), as_document(reply))
     sink.note("an alert fires again if its cause remains; to mute it, run `dwctl alert silence add`")
 
 
@@ -96,13 +96,13 @@ def history(
     """List resolved alerts. Also shows the mean time to acknowledge (MTTA) and to resolve (MTTR)."""
     since_ms = parse_since(since, now_unix_ms(), code="units.duration") if since else 0
     request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
-    found = client.ask(client.alerts.ListAlertHistory, request)
-    sink.table(_times_table(found.rules) if by_rule else _history_table(found.alerts), as_document(found))
-    if found.all.alerts:
-        mtta, mttr = _means(found.all)
-        sink.note(f"{counted(found.all.alerts, 'alert')}, {found.all.acknowledged} acknowledged")
+    reply = client.ask(client.alerts.ListAlertHistory, request)
+    sink.table(_build_times_table(reply.rules) if by_rule else _build_history_table(reply.alerts), as_document(reply))
+    if reply.all.alerts:
+        mtta, mttr = _format_means(reply.all)
+        sink.note(f"{counted(reply.all.alerts, 'alert')}, {reply.all.acknowledged} acknowledged")
         sink.note(f"MTTA {mtta}, MTTR {mttr}")
-    if found.more and not by_rule:
+    if reply.more and not by_rule:
         sink.note("earlier alerts are not shown; raise --limit")
 
 
@@ -127,38 +127,38 @@ def state_of(alert: alerts_pb2.AlertInfo) -> str:
     return "muted" if alert.muted_by and alert.state == "firing" else alert.state
 
 
-def _described(found: alerts_pb2.GetAlertReply) -> Iterator[str]:
-    alert, rule = found.alert, found.rule
+def _describe_alert(reply: alerts_pb2.GetAlertReply) -> Iterator[str]:
+    alert, rule = reply.alert, reply.rule
     yield f"{alert.id or alert.rule}: {visible(alert.summary)} ({alert.severity}, {alert.state})"
     labels = " ".join(f"{name}={value}" for name, value in sorted(alert.labels.items()))
-    text = f"{', '.join(found.told)} (policy {found.escalation})" if found.told else ""
+    text = f"{', '.join(reply.told)} (policy {reply.escalation})" if reply.told else ""
     facts = {
         "observed": alert.explanation,
         "rule": f"{alert.rule}: {rule.condition}" if rule.condition else alert.rule,
         "labels": labels,
         "meaning": rule.meaning,
         "impact": rule.impact,
-        "since": _at(alert.since_unix_ms),
-        "fired": _at(alert.fired_unix_ms),
-        "acknowledged": _at(alert.acknowledged_unix_ms, alert.acknowledged_by),
-        "resolved": _at(alert.resolved_unix_ms, alert.resolved_by),
+        "since": _format_moment(alert.since_unix_ms),
+        "fired": _format_moment(alert.fired_unix_ms),
+        "acknowledged": _format_moment(alert.acknowledged_unix_ms, alert.acknowledged_by),
+        "resolved": _format_moment(alert.resolved_unix_ms, alert.resolved_by),
         "comment": alert.comment,
         "muted by": alert.muted_by,
         "notified": text or ("nobody" if alert.state == "firing" else ""),
-        "escalates": _at(found.next_step_unix_ms),
+        "escalates": _format_moment(reply.next_step_unix_ms),
         "dedup key": alert.dedup_key,
-        "grouped with": counted(found.grouped_with, "other alert") if found.grouped_with else "",
+        "grouped with": counted(reply.grouped_with, "other alert") if reply.grouped_with else "",
         "runbook": help_command(rule.runbook),
         "suggested action": alert.command,
     }
     yield from (f"  {name}: {visible(value)}" for name, value in facts.items() if value)
 
 
-def _at(unix_ms: int, by: str = "") -> str:
+def _format_moment(unix_ms: int, by: str = "") -> str:
     return when(unix_ms) + (f" by {by}" if by else "") if unix_ms else ""
 
 
-def _history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
+def _build_history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
     def after(alert: alerts_pb2.AlertInfo, unix_ms: int) -> str:
         return format_duration(max(0, unix_ms - alert.fired_unix_ms) / 1000) if unix_ms else "-"
 
@@ -181,13 +181,13 @@ def _history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
     return table("resolved alerts", columns, rows)
 
 
-def _times_table(rules: Iterable[alerts_pb2.ResponseTimes]) -> Table:
+def _build_times_table(rules: Iterable[alerts_pb2.ResponseTimes]) -> Table:
     figures = (Column(name=name, is_number=True) for name in ("alerts", "acknowledged", "mtta", "mttr"))
-    rows = ((one.rule, str(one.alerts), str(one.acknowledged), *_means(one)) for one in rules)
+    rows = ((times.rule, str(times.alerts), str(times.acknowledged), *_format_means(times)) for times in rules)
     return table("resolved alerts", ("rule", *figures), rows)
 
 
-def _means(times: alerts_pb2.ResponseTimes) -> tuple[str, str]:
+def _format_means(times: alerts_pb2.ResponseTimes) -> tuple[str, str]:
     return (
         format_duration(times.mtta_seconds) if times.HasField("mtta_seconds") else "-",
         format_duration(times.mttr_seconds) if times.HasField("mttr_seconds") else "-",

@@ -1,4 +1,4 @@
-"""dwctl alert channels, and dwctl alert test: where alerts are sent to. No secret is ever an argument."""
+"""dwctl alert channels and test: manage notification channels. Secrets are never passed as arguments."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def add(
         )
     secret = read_option_secret("--secret-file", secret_file, code="alert.secret_file", code_if_empty="alert.channel")
     url = read_option_secret("--url-file", url_file, code="alert.secret_file", code_if_empty="alert.channel")
-    priorities = dict(one.partition("=")[::2] for one in priority or ())
+    priorities = dict(pair.partition("=")[::2] for pair in priority or ())
     pb = client.alert_channels_pb
     opsgenie = pb.OpsGenieOptions(teams=team, schedules=schedule, tags=tag, priorities=priorities, heartbeat=heartbeat)
     email = pb.EmailOptions(sender=sender, recipients=to, user=user)
@@ -109,19 +109,22 @@ def add(
         email=email if email.ListFields() else None,
         replace=replace,
     )
-    made = client.change(client.alert_channels.AddAlertChannel, request)
-    text = f"channel {made.name} sends {_takes(made)} to {made.endpoint}\nnext: dwctl alert test {made.name}"
-    sink.value(as_document(made), text)
+    added = client.change(client.alert_channels.AddAlertChannel, request)
+    text = (
+        f"channel {added.name} sends {_describe_routing(added)} to {added.endpoint}\n"
+        f"next: dwctl alert test {added.name}"
+    )
+    sink.value(as_document(added), text)
 
 
 @app.command("list", epilog="Example: dwctl alert channels list")
 def list_(client: Client, sink: Output) -> None:
     """List notification channels. Secrets are not shown."""
-    found = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
+    reply = client.ask(client.alert_channels.ListAlertChannels, client.alert_channels_pb.ListAlertChannelsRequest())
     columns = ("name", "kind", Column(name="endpoint", rank=1), "takes")
-    rows = ((one.name, one.kind, one.endpoint, _takes(one)) for one in found.channels)
-    sink.table(table("channels", columns, rows), as_document(found))
-    if not found.channels:
+    rows = ((channel.name, channel.kind, channel.endpoint, _describe_routing(channel)) for channel in reply.channels)
+    sink.table(table("channels", columns, rows), as_document(reply))
+    if not reply.channels:
         sink.note(NOBODY_IS_TOLD)
 
 
@@ -129,15 +132,15 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a notification channel. Secrets are not shown."""
     request = client.alert_channels_pb.GetAlertChannelRequest(name=name)
-    found = client.ask(client.alert_channels.GetAlertChannel, request)
-    opsgenie, email = found.opsgenie, found.email
+    channel = client.ask(client.alert_channels.GetAlertChannel, request)
+    opsgenie, email = channel.opsgenie, channel.email
     facts = {
-        "name": found.name,
-        "kind": found.kind,
-        "endpoint": found.endpoint,
-        "receives": _takes(found),
-        "networks": ", ".join(found.networks),
-        "authority": "custom CA" if found.own_authority else "",
+        "name": channel.name,
+        "kind": channel.kind,
+        "endpoint": channel.endpoint,
+        "receives": _describe_routing(channel),
+        "networks": ", ".join(channel.networks),
+        "authority": "custom CA" if channel.own_authority else "",
         "teams": ", ".join(opsgenie.teams),
         "schedules": ", ".join(opsgenie.schedules),
         "tags": ", ".join(opsgenie.tags),
@@ -146,9 +149,9 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         "from": email.sender,
         "to": ", ".join(email.recipients),
         "user": email.user,
-        "changed": f"{when(found.changed_unix_ms)} by {found.changed_by}",
+        "changed": f"{when(channel.changed_unix_ms)} by {channel.changed_by}",
     }
-    sink.value(as_document(found), "\n".join(f"{key:<12}{text}" for key, text in facts.items() if text))
+    sink.value(as_document(channel), "\n".join(f"{key:<12}{text}" for key, text in facts.items() if text))
 
 
 @app.command(epilog="Example: dwctl alert channels remove pager --yes")
@@ -179,16 +182,19 @@ def try_out(
     with admin(context) as client:
         pb = client.alert_channels_pb
         request = pb.TestAlertChannelsRequest(names=channels, severity=severity, leave_open=leave_open)
-        found = client.change(client.alert_channels.TestAlertChannels, request)
+        reply = client.change(client.alert_channels.TestAlertChannels, request)
     columns = ("channel", Column(name="outcome", is_state=True), Column(name="took", rank=1), "reason")
-    rows = ((one.channel, one.outcome, format_duration(one.seconds), one.reason or "-") for one in found.results)
-    sink.table(table("channels", columns, rows), as_document(found))
-    for one in found.results:
-        if one.hint:
-            sink.note(f"{one.channel}: {one.hint}")
+    rows = (
+        (result.channel, result.outcome, format_duration(result.seconds), result.reason or "-")
+        for result in reply.results
+    )
+    sink.table(table("channels", columns, rows), as_document(reply))
+    for result in reply.results:
+        if result.hint:
+            sink.note(f"{result.channel}: {result.hint}")
     after = "resolve it at the vendor" if leave_open else "real alerts can be sent by any node"
-    sink.note(f"{found.node} sent the test; {after}" if found.results else NOBODY_IS_TOLD)
-    if not found.results or any(one.outcome != "delivered" for one in found.results):
+    sink.note(f"{reply.node} sent the test; {after}" if reply.results else NOBODY_IS_TOLD)
+    if not reply.results or any(result.outcome != "delivered" for result in reply.results):
         raise typer.Exit(Exit.FAILED)
 
 
@@ -196,7 +202,7 @@ def _split(texts: Texts) -> list[str]:
     return [part for text in texts or () for part in text.split(",")]
 
 
-def _takes(channel: alert_channels_pb2.AlertChannel) -> str:
+def _describe_routing(channel: alert_channels_pb2.AlertChannel) -> str:
     alerts = ""
     if channel.severities:
         alerts = "all alerts" if len(channel.severities) == SEVERITIES else f"{' and '.join(channel.severities)} alerts"

@@ -1,4 +1,4 @@
-"""dwctl alert escalation: who is told of which alerts, and when."""
+"""dwctl alert escalation: manages which channels are notified of which alerts, and when."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ PolicyArgument = Annotated[
 @app.command("list", epilog="Example: dwctl alert escalation list")
 def list_(client: Client, sink: Output) -> None:
     """List escalation policies. An alert uses the first policy that matches it."""
-    found = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest())
-    sink.table(_table(found.escalations), as_document(found))
+    reply = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest())
+    sink.table(_build_table(reply.escalations), as_document(reply))
 
 
 @app.command(
@@ -53,12 +53,12 @@ def set_(
     ] = None,
 ) -> None:
     """Add or replace an escalation policy. The channel '*' means all channels."""
-    steps, seconds = [_step(text) for text in step], _seconds(remind)
+    steps, seconds = [_parse_step(text) for text in step], _parse_seconds(remind)
     request = client.alerts_pb.EscalationInfo(
         name=policy, matchers=match, steps=steps, remind_seconds=seconds, group_by=group_by
     )
-    made = client.change(client.alerts.SetEscalation, request)
-    sink.table(_table([made]), as_document(made))
+    saved = client.change(client.alerts.SetEscalation, request)
+    sink.table(_build_table([saved]), as_document(saved))
 
 
 @app.command(epilog="Example: dwctl alert escalation remove urgent")
@@ -68,31 +68,31 @@ def remove(client: Client, sink: Output, policy: PolicyArgument) -> None:
     sink.value({"removed": policy}, f"removed policy {policy}")
 
 
-def _step(text: str) -> dict[str, Any]:
+def _parse_step(text: str) -> dict[str, Any]:
     after, _, channels = text.rpartition(":")
-    return {"after_seconds": _seconds(after) if after else 0, "channels": channels.split(",")}
+    return {"after_seconds": _parse_seconds(after) if after else 0, "channels": channels.split(",")}
 
 
-def _seconds(text: str) -> int:
+def _parse_seconds(text: str) -> int:
     return min(parse_duration(text), 1 << 31)
 
 
-def _table(policies: Iterable[alerts_pb2.EscalationInfo]) -> Table:
+def _build_table(policies: Iterable[alerts_pb2.EscalationInfo]) -> Table:
     columns = ("policy", "matchers", Column(name="reminds", rank=1), Column(name="groups by", rank=2), "steps")
     rows = (
         (
-            one.name,
-            " ".join(one.matchers) or "all",
-            format_duration(one.remind_seconds) if one.remind_seconds else "never",
-            ", ".join(one.group_by) or "-",
-            "; ".join(map(_step_text, one.steps)),
+            policy.name,
+            " ".join(policy.matchers) or "all",
+            format_duration(policy.remind_seconds) if policy.remind_seconds else "never",
+            ", ".join(policy.group_by) or "-",
+            "; ".join(map(_format_step, policy.steps)),
         )
-        for one in policies
+        for policy in policies
     )
     return table("policies", columns, rows)
 
 
-def _step_text(step: alerts_pb2.EscalationStep) -> str:
+def _format_step(step: alerts_pb2.EscalationStep) -> str:
     channels = ", ".join("all channels" if name == "*" else name for name in step.channels)
     return (
         f"after {format_duration(step.after_seconds)}: {channels}" if step.after_seconds else f"immediately: {channels}"

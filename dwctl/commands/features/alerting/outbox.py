@@ -24,13 +24,13 @@ ChannelOption = Annotated[str, typer.Option(help="Only deliveries to this channe
 @app.command("list", epilog="Example: dwctl alert outbox list")
 def list_(client: Client, sink: Output, channel: ChannelOption = "") -> None:
     """List pending notifications and dead letters."""
-    found = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
-    sink.table(deliveries_table(found.deliveries), as_document(found))
-    if found.more:
+    reply = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
+    sink.table(deliveries_table(reply.deliveries), as_document(reply))
+    if reply.more:
         sink.note("more deliveries exist; filter with --channel")
-    if any(one.dead for one in found.deliveries):
+    if any(delivery.dead for delivery in reply.deliveries):
         sink.note("fix the channel, then resend dead letters with `dwctl alert outbox retry`")
-    if found.stale:
+    if reply.stale:
         sink.note(STALE)
 
 
@@ -38,8 +38,8 @@ def list_(client: Client, sink: Output, channel: ChannelOption = "") -> None:
 def retry(client: Client, sink: Output, deliveries: DeliveriesArgument = None, channel: ChannelOption = "") -> None:
     """Retry notifications now, including dead letters."""
     request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
-    found = client.change(client.alerts.RetryDeliveries, request)
-    sink.value(as_document(found), f"retrying {first_few(found.ids)}" if found.ids else "nothing to retry")
+    reply = client.change(client.alerts.RetryDeliveries, request)
+    sink.value(as_document(reply), f"retrying {first_few(reply.ids)}" if reply.ids else "nothing to retry")
 
 
 @app.command(epilog="Example: dwctl alert outbox drop d42")
@@ -54,8 +54,8 @@ def drop(
     which = first_few(deliveries) if deliveries else f"all dead letters{f' of {channel}' if channel else ''}"
     confirm(f"Delete {which}? These notifications will never be sent.", yes=yes)
     request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
-    found = client.change(client.alerts.DropDeliveries, request)
-    sink.value(as_document(found), f"deleted {counted(len(found.ids), 'dead letter')}")
+    reply = client.change(client.alerts.DropDeliveries, request)
+    sink.value(as_document(reply), f"deleted {counted(len(reply.ids), 'dead letter')}")
 
 
 def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:
@@ -71,9 +71,9 @@ def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:
     )
     rows = (
         (
-            *(one.id, one.channel, one.action, "dead" if one.dead else "waiting", str(one.attempts)),
-            *(when(one.due_unix_ms), one.title, one.error or "-"),
+            *(entry.id, entry.channel, entry.action, "dead" if entry.dead else "waiting", str(entry.attempts)),
+            *(when(entry.due_unix_ms), entry.title, entry.error or "-"),
         )
-        for one in deliveries
+        for entry in deliveries
     )
     return table("deliveries", columns, rows)

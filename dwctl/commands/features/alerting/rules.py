@@ -1,4 +1,4 @@
-"""dwctl alert rules: what is watched, and how operators tune it."""
+"""dwctl alert rules: lists and tunes the alert rules."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RuleArgument = Annotated[str, typer.Argument(help="Rule name from `dwctl alert r
 @app.command("list", epilog="Example: dwctl alert rules list")
 def list_(client: Client, sink: Output) -> None:
     """List alert rules with their current settings."""
-    found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest())
+    reply = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest())
     columns = (
         "rule",
         Column(name="severity", is_state=True),
@@ -33,16 +33,19 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="alerts", rank=2, is_number=True),
         Column(name="condition", rank=3, folded_chars=40),
     )
-    rows = ((r.name, r.severity, _state(r), _time(r.for_seconds), str(r.alerts), r.condition) for r in found.rules)
-    sink.table(table("rules", columns, rows), as_document(found))
+    rows = (
+        (r.name, r.severity, _format_state(r), _format_seconds(r.for_seconds), str(r.alerts), r.condition)
+        for r in reply.rules
+    )
+    sink.table(table("rules", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl alert rules show NodeDown")
 def show(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Show a rule's condition, meaning and suggested action."""
-    found = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest(name=rule))
-    for one in found.rules:
-        _print(sink, one)
+    reply = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest(name=rule))
+    for info in reply.rules:
+        _print(sink, info)
 
 
 @app.command("set", epilog="Example: dwctl alert rules set NodeDown --for 1m --severity warning")
@@ -94,8 +97,8 @@ def _tune(client: Client, sink: Output, **fields: Any) -> None:
 def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
     facts = {
         "condition": rule.condition,
-        "fires after": _time(rule.for_seconds),
-        "resolves after": _time(rule.resolve_seconds),
+        "fires after": _format_seconds(rule.for_seconds),
+        "resolves after": _format_seconds(rule.resolve_seconds),
         "changed by": rule.tuned_by,
         "not evaluated": rule.unjudged,
         "meaning": rule.meaning,
@@ -103,14 +106,14 @@ def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
         "runbook": help_command(rule.runbook),
         "suggested action": rule.command,
     }
-    lines = [f"{rule.name} ({rule.severity}, {_state(rule)})", *(f"  {k}: {v}" for k, v in facts.items() if v)]
+    lines = [f"{rule.name} ({rule.severity}, {_format_state(rule)})", *(f"  {k}: {v}" for k, v in facts.items() if v)]
     sink.value(as_document(rule), "\n".join(lines))
 
 
-def _state(rule: alerts_pb2.AlertRuleInfo) -> str:
+def _format_state(rule: alerts_pb2.AlertRuleInfo) -> str:
     state = "disabled" if rule.disabled else "unjudged" if rule.unjudged else "active"
     return f"{state}, tuned" if rule.tuned_by and not rule.disabled else state
 
 
-def _time(seconds: int) -> str:
+def _format_seconds(seconds: int) -> str:
     return format_duration(seconds) if seconds >= 60 else f"{seconds} s"

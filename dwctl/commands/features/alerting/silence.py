@@ -1,4 +1,4 @@
-"""dwctl alert silence: keeping alerts quiet for a time, and maintenance windows."""
+"""dwctl alert silence: manages silences and maintenance windows."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ app = typer.Typer(no_args_is_help=True)
 @app.command("list", epilog="Example: dwctl alert silence list")
 def list_(client: Client, sink: Output) -> None:
     """List unexpired silences, and nodes in maintenance."""
-    found = client.ask(client.alerts.ListSilences, client.alerts_pb.ListSilencesRequest())
+    reply = client.ask(client.alerts.ListSilences, client.alerts_pb.ListSilencesRequest())
     columns = (
         "silence",
         "matchers",
@@ -33,12 +33,12 @@ def list_(client: Client, sink: Output) -> None:
     )
     rows = (
         (
-            *(one.id or "-", " ".join(one.matchers) or "all", "maintenance" if one.maintenance else "silence"),
-            *(when(one.starts_unix_ms), when(one.ends_unix_ms), str(one.alerts), one.author, one.comment),
+            *(entry.id or "-", " ".join(entry.matchers) or "all", "maintenance" if entry.maintenance else "silence"),
+            *(when(entry.starts_unix_ms), when(entry.ends_unix_ms), str(entry.alerts), entry.author, entry.comment),
         )
-        for one in found.silences
+        for entry in reply.silences
     )
-    sink.table(table("silences", columns, rows), as_document(found))
+    sink.table(table("silences", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl alert silence add node=n3 --for 2h --comment 'new disks'")
@@ -67,9 +67,11 @@ def add(
     request = client.alerts_pb.AddSilenceRequest(
         matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance
     )
-    made = client.change(client.alerts.AddSilence, request)
-    span = f"from {when(made.starts_unix_ms)} until {when(made.ends_unix_ms)}"
-    sink.value(as_document(made), f"silence {made.id} applies {span}; it matches {counted(made.alerts, 'open alert')}")
+    added = client.change(client.alerts.AddSilence, request)
+    span = f"from {when(added.starts_unix_ms)} until {when(added.ends_unix_ms)}"
+    sink.value(
+        as_document(added), f"silence {added.id} applies {span}; it matches {counted(added.alerts, 'open alert')}"
+    )
 
 
 @app.command(epilog="Example: dwctl alert silence end s3")

@@ -1,4 +1,4 @@
-"""dwctl alert: gathers its verbs."""
+"""Registers the subcommands of dwctl alert."""
 
 import typer
 

@@ -52,14 +52,14 @@ def export(
     JSON Lines exports are signed. If filtered only by time, they also prove that no record is missing.
     """
     path = Path(file)
-    form = form or next((one for one in Format if path.suffix.lower() == f".{one}"), Format.JSONL)
+    form = form or next((candidate for candidate in Format if path.suffix.lower() == f".{candidate}"), Format.JSONL)
     if with_verifier and (form is not Format.JSONL or file == "-"):
         raise InvalidArgument("dwctl.usage", "--with-verifier requires a JSON Lines file", hint="export to FILE.jsonl")
-    wanted = only.conditions()
+    conditions = only.conditions()
     records = size = 0
     with admin(context) as client:
         progress = Output(as_json=sink.as_json or file == "-")  # a bar would mingle with the records
-        pieces = exported(client, wanted, form, progress)
+        pieces = exported(client, conditions, form, progress)
         if file == "-":
             print_bytes(piece.data for piece in pieces)
             return
@@ -83,9 +83,9 @@ def prove(
     """
     with admin(context) as client:
         request = client.audit_pb.ProveRecordRequest(sequence=record)
-        found = client.ask(client.audit.ProveRecord, request, seconds=PROOF_SECONDS)
+        reply = client.ask(client.audit.ProveRecord, request, seconds=PROOF_SECONDS)
     with blaming(file):
-        write_whole(file, found.proof, mode=0o600)
+        write_whole(file, reply.proof, mode=0o600)
     fields = {"file": str(file), "record": record}
     _print_summary(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
 
@@ -108,10 +108,10 @@ def exported(
 
 
 def _print_summary(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
-    file, member = Path(fields["file"]), f"wrote {fields['file']}: {what}"
+    file, summary = Path(fields["file"]), f"wrote {fields['file']}: {what}"
     verifier = file.with_name(VERIFIER)
     if with_verifier:
         with blaming(verifier):
             write_whole(verifier, files("dwd.base.formats.audit").joinpath("verifier.py").read_text())
-        member += f"\nverify it with `python {verifier} {file} --key KEY`; `dwctl audit key` prints the key"
-    sink.value({**fields, "verifier": str(verifier) if with_verifier else ""}, member)
+        summary += f"\nverify it with `python {verifier} {file} --key KEY`; `dwctl audit key` prints the key"
+    sink.value({**fields, "verifier": str(verifier) if with_verifier else ""}, summary)

@@ -1,4 +1,4 @@
-"""The options by which verbs choose records."""
+"""Defines the options that filter audit records."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import audit_pb2
 
 LIMIT_MAX = 100_000
-"""More than this is for `export`, which holds nothing in memory."""
+"""Larger queries should use `export`, which streams the records."""
 STALE = "the audit log has no quorum: newer records may exist"
 NO_CALLER = (
     "callers have the form user/ann or operator/ann; to search by person, pass --credential with one of their "
@@ -41,14 +41,14 @@ def query(
     ] = None,
 ) -> None:
     """Search the audit log, oldest record first. Archived records are included."""
-    wanted = only.conditions()
-    found = _latest(client, wanted, limit, before - 1 if before else 0)
-    sink.table(_table(found.records), as_document(found))
-    if only.user and "/" not in only.user and not found.records:
+    conditions = only.conditions()
+    page = _fetch_latest(client, conditions, limit, before - 1 if before else 0)
+    sink.table(_build_table(page.records), as_document(page))
+    if only.user and "/" not in only.user and not page.records:
         sink.note(NO_CALLER)
-    if found.cursor:
-        sink.note(f"earlier records may also match; add --before {found.cursor + 1}")
-    if found.stale:
+    if page.cursor:
+        sink.note(f"earlier records may also match; add --before {page.cursor + 1}")
+    if page.stale:
         sink.note(STALE)
 
 
@@ -58,9 +58,9 @@ def show(sink: Output, record: filters.SequenceArgument, context: ContextOption 
         page = client.ask(client.audit.QueryAudit, client.audit_pb.QueryAuditRequest(cursor=record, limit=1))
     if not page.records or page.records[0].sequence != record:
         raise NotFound("audit.no_such_record", f"audit record {record} not found", hint="see `dwctl audit query`")
-    found = as_document(page.records[0])
-    texts = (f"  {name}: {visible(text)}" for name, text in found.items() if text and isinstance(text, str))
-    sink.value(found, "\n".join([f"record {record}, at {format_instant(found['unix_ms'])}", *texts]))
+    document = as_document(page.records[0])
+    texts = (f"  {name}: {visible(text)}" for name, text in document.items() if text and isinstance(text, str))
+    sink.value(document, "\n".join([f"record {record}, at {format_instant(document['unix_ms'])}", *texts]))
 
 
 def tail(
@@ -73,22 +73,24 @@ def tail(
     context: ContextOption = None,
 ) -> None:
     """Print the latest audit records, and optionally follow new ones."""
-    wanted = only.conditions()
+    conditions = only.conditions()
     with admin(context) as client:
-        found = _latest(client, wanted, limit, 0)
-    _print_each(found.records, sink)
-    if found.stale:
+        page = _fetch_latest(client, conditions, limit, 0)
+    _print_each(page.records, sink)
+    if page.stale:
         sink.note(STALE)
     if follow:
-        _follow(context, wanted, max([found.newest, *(one.sequence for one in found.records)]) + 1, sink)
+        _follow(context, conditions, max([page.newest, *(record.sequence for record in page.records)]) + 1, sink)
 
 
-def _latest(client: Client, wanted: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:
-    """Returns the last records that fit, up to the cursor, oldest first."""
+def _fetch_latest(client: Client, conditions: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:
+    """Returns the last matching records up to the cursor, oldest first."""
     whole: audit_pb2.AuditPage = client.audit_pb.AuditPage()
     while True:
         missing = limit - len(whole.records)
-        request = client.audit_pb.QueryAuditRequest(filter=wanted, newest_first=True, cursor=cursor, limit=missing or 1)
+        request = client.audit_pb.QueryAuditRequest(
+            filter=conditions, newest_first=True, cursor=cursor, limit=missing or 1
+        )
         page = client.ask(client.audit.QueryAudit, request)
         whole.records.extend(page.records[:missing])
         whole.newest, whole.stale = whole.newest or page.newest, whole.stale or page.stale
@@ -98,42 +100,53 @@ def _latest(client: Client, wanted: dict[str, Any], limit: int, cursor: int) -> 
             return whole
 
 
-def _follow(context: str | None, wanted: dict[str, Any], cursor: int, sink: Output) -> None:
+def _follow(context: str | None, conditions: dict[str, Any], cursor: int, sink: Output) -> None:
     """Prints each record once and in order, whichever node sends it."""
-    trouble = ""
+    last_code = ""
 
     def print_new(client: Client) -> None:
-        nonlocal cursor, trouble
-        request = client.audit_pb.FollowAuditRequest(filter=wanted, cursor=cursor)
+        nonlocal cursor, last_code
+        request = client.audit_pb.FollowAuditRequest(filter=conditions, cursor=cursor)
         for page in client.stream(client.audit.FollowAudit, request):
             _print_each(page.records, sink)
-            cursor, trouble = page.cursor, ""
+            cursor, last_code = page.cursor, ""
 
-    for found in live_view.follow(lambda: admin(context), print_new, patient=True):
-        if isinstance(found, DwError) and found.code not in {trouble, "dwctl.deadline"}:  # every stream has an end
-            sink.note(f"trying other nodes: {found.message}")
-            trouble = found.code
+    for error in live_view.follow(lambda: admin(context), print_new, patient=True):
+        if isinstance(error, DwError) and error.code not in {last_code, "dwctl.deadline"}:  # every stream has an end
+            sink.note(f"trying other nodes: {error.message}")
+            last_code = error.code
 
 
 def _print_each(records: Iterable[audit_pb2.AuditRecord], sink: Output) -> None:
     for record in records:
-        sink.value(as_document(record), "  ".join(map(visible, _row(record))))
+        sink.value(as_document(record), "  ".join(map(visible, _format_row(record))))
 
 
-def _table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
-    return table("records", _COLUMNS, map(_row, records))
+def _build_table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
+    return table("records", _COLUMNS, map(_format_row, records))
 
 
-def _row(one: audit_pb2.AuditRecord) -> tuple[str, ...]:
+def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
     """Returns a row that fits 80 columns. The outcome has no column, and is shown first if it is unusual."""
-    place = "/".join(filter(None, (one.bucket, one.target)))
-    what = " ".join(filter(None, ("" if one.outcome == "ok" else f"{one.outcome}:", one.action, place, _grant(one))))
-    return str(one.sequence), when(one.unix_ms), one.user or one.credential or "-", one.address or "-", what
+    place = "/".join(filter(None, (record.bucket, record.target)))
+    what = " ".join(
+        filter(
+            None,
+            ("" if record.outcome == "ok" else f"{record.outcome}:", record.action, place, _describe_grant(record)),
+        )
+    )
+    return (
+        str(record.sequence),
+        when(record.unix_ms),
+        record.user or record.credential or "-",
+        record.address or "-",
+        what,
+    )
 
 
-def _grant(one: audit_pb2.AuditRecord) -> str:
-    """Returns "by jane for treatment". Only the end of the detail counts: a caller may choose what stands before it."""
-    if not one.purpose:
+def _describe_grant(record: audit_pb2.AuditRecord) -> str:
+    """Returns text like "by jane for treatment". Parses only the end of the detail, as callers control the rest."""
+    if not record.purpose:
         return ""
-    found = _GRANTED.search(one.detail) if one.kind != "admin" else None
-    return f"{f'by {found[1]} ' if found else ''}for {one.purpose}"
+    match = _GRANTED.search(record.detail) if record.kind != "admin" else None
+    return f"{f'by {match[1]} ' if match else ''}for {record.purpose}"

@@ -34,24 +34,24 @@ _ANCHOR_COLUMNS = (
 
 def status(client: Client, sink: Output) -> None:
     """Show how much of the audit log is signed, archived and anchored."""
-    found = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
-    rows = ((a.name, a.kind, a.place, str(a.root), when(a.anchored_unix_ms), a.error or "-") for a in found.anchors)
-    sink.page(_sentences(found), [table("anchors", _ANCHOR_COLUMNS, rows)], as_document(found))
-    if found.stale:
+    reply = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
+    rows = ((a.name, a.kind, a.place, str(a.root), when(a.anchored_unix_ms), a.error or "-") for a in reply.anchors)
+    sink.page(_describe_status(reply), [table("anchors", _ANCHOR_COLUMNS, rows)], as_document(reply))
+    if reply.stale:
         sink.note(STALE)
 
 
 def key(client: Client, sink: Output) -> None:
     """Print the public key of the audit log. Give it to auditors once, separately from any export."""
-    found = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
-    sink.value({"public_key": found.public_key}, found.public_key)
+    reply = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
+    sink.value({"public_key": reply.public_key}, reply.public_key)
 
 
 def rotate_key(client: Client, sink: Output, yes: YesFlag = False) -> None:
     """Rotate the signing key of the audit log. After a security breach, run `dwctl keyring rotate` first."""
     confirm("Rotate the audit log signing key? Auditors will need the new key for all later exports.", yes=yes)
-    found = client.change(client.audit.RotateAuditKey, client.audit_pb.RotateAuditKeyRequest())
-    sink.value(as_document(found), f"the new key is {found.public_key}; give it to your auditors")
+    reply = client.change(client.audit.RotateAuditKey, client.audit_pb.RotateAuditKeyRequest())
+    sink.value(as_document(reply), f"the new key is {reply.public_key}; give it to your auditors")
 
 
 def restart(
@@ -65,8 +65,8 @@ def restart(
     """Start a new audit log after all replicas of the old one were lost. Archived segments stay in their bucket."""
     confirm("Discard the records that were not archived, and start a new audit log?", yes=yes)
     request = client.audit_pb.RestartAuditRequest(reason=reason)
-    found = client.change(client.audit.RestartAudit, request, seconds=RESTART_SECONDS)
-    sink.value(as_document(found), "started a new audit log; its audit:TrailRestarted record documents the gap")
+    reply = client.change(client.audit.RestartAudit, request, seconds=RESTART_SECONDS)
+    sink.value(as_document(reply), "started a new audit log; its audit:TrailRestarted record documents the gap")
 
 
 def seal(sink: Output, context: ContextOption = None) -> None:
@@ -76,12 +76,12 @@ def seal(sink: Output, context: ContextOption = None) -> None:
     """
     with admin(context) as client, sink.progress(unit="records") as progress:
         task = progress.add_task("archiving", total=None)
-        found = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest())
-        while found.sealed < found.through:
-            progress.update(task, completed=found.sealed, total=found.through)
-            found = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest(through=found.through))
-    text = f"all records up to {found.sealed} are archived in bucket {found.bucket}"
-    sink.value(as_document(found), text if found.sealed else "there are no audit records to archive")
+        reply = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest())
+        while reply.sealed < reply.through:
+            progress.update(task, completed=reply.sealed, total=reply.through)
+            reply = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest(through=reply.through))
+    text = f"all records up to {reply.sealed} are archived in bucket {reply.bucket}"
+    sink.value(as_document(reply), text if reply.sealed else "there are no audit records to archive")
 
 
 def hold(
@@ -101,10 +101,10 @@ def hold(
         raise InvalidArgument("dwctl.usage", "pass either --reason or --release", hint="see `dwctl audit status`")
     if release:
         confirm("Release the legal hold? Segments past their retention period can then be deleted.", yes=yes)
-    found = client.change(client.audit.HoldAudit, client.audit_pb.HoldAuditRequest(reason=reason))
+    reply = client.change(client.audit.HoldAudit, client.audit_pb.HoldAuditRequest(reason=reason))
     text = "the audit log is under legal hold" if reason else "the legal hold is released"
-    following = "; run `dwctl audit status` to see when all segments are updated" if found.relocking else ""
-    sink.value(as_document(found), text + following)
+    following = "; run `dwctl audit status` to see when all segments are updated" if reply.relocking else ""
+    sink.value(as_document(reply), text + following)
 
 
 def add_anchor(
@@ -128,8 +128,8 @@ def add_anchor(
         with blaming(ca):
             authority = read_keys(ca)
     request = client.audit_pb.AddAnchorRequest(name=name, kind=kind, place=place, authority=authority)
-    found = client.change(client.audit.AddAnchor, request, seconds=ANCHOR_SECONDS)
-    sink.value(as_document(found), f"anchor {name} stores root {found.root}")
+    anchor = client.change(client.audit.AddAnchor, request, seconds=ANCHOR_SECONDS)
+    sink.value(as_document(anchor), f"anchor {name} stores root {anchor.root}")
 
 
 def remove_anchor(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
@@ -139,17 +139,17 @@ def remove_anchor(client: Client, sink: Output, name: NameArgument, yes: YesFlag
     sink.value({"name": name}, f"removed anchor {name}")
 
 
-def _sentences(found: audit_pb2.AuditStatus) -> Iterator[str]:
-    yield f"records:   {found.newest}" + (
-        f", in hot storage from record {found.oldest_hot}" if found.oldest_hot > 1 else ""
+def _describe_status(reply: audit_pb2.AuditStatus) -> Iterator[str]:
+    yield f"records:   {reply.newest}" + (
+        f", in hot storage from record {reply.oldest_hot}" if reply.oldest_hot > 1 else ""
     )
-    yield "signed:    " + (f"up to record {found.rooted}, by root {found.roots}" if found.roots else "no root yet")
-    yield "archived:  " + (f"up to record {found.sealed}, in {found.bucket}" if found.sealed else "nothing yet")
-    yield f"retention: {found.retention_years} years, under compliance lock"
-    if found.hold:
-        yield f"hold:      {found.hold}"
-    if found.relocking:
+    yield "signed:    " + (f"up to record {reply.rooted}, by root {reply.roots}" if reply.roots else "no root yet")
+    yield "archived:  " + (f"up to record {reply.sealed}, in {reply.bucket}" if reply.sealed else "nothing yet")
+    yield f"retention: {reply.retention_years} years, under compliance lock"
+    if reply.hold:
+        yield f"hold:      {reply.hold}"
+    if reply.relocking:
         yield "locks:     being updated, one segment at a time"
-    yield from (f"space:     {shortage}" for shortage in found.shortages)
-    yield f"key:       {found.public_key}"
-    yield from (f"old key:   {one.public_key}, until {when(one.retired_unix_ms)}" for one in found.former_keys)
+    yield from (f"space:     {shortage}" for shortage in reply.shortages)
+    yield f"key:       {reply.public_key}"
+    yield from (f"old key:   {former.public_key}, until {when(former.retired_unix_ms)}" for former in reply.former_keys)

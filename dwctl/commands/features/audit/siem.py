@@ -1,4 +1,4 @@
-"""dwctl security siem: the sinks that are sent the audit trail. No secret is ever an argument."""
+"""dwctl security siem: manages the sinks that receive the audit log. Secrets are never passed as arguments."""
 
 from __future__ import annotations
 
@@ -90,13 +90,14 @@ def add(
         authority=read_authority(ca),
         replace=replace,
     )
-    made = client.change(client.siem.AddSink, request)
+    info = client.change(client.siem.AddSink, request)
     text = (
-        f"sink {made.name} at {made.endpoint} receives {_takes(made)} records, starting at record {made.next_sequence}"
+        f"sink {info.name} at {info.endpoint} receives {_describe_filter(info)} records, "
+        f"starting at record {info.next_sequence}"
     )
-    sink.value(as_document(made), f"{text}\nnext: dwctl security siem test {made.name}")
-    if made.message_bytes_max:
-        sink.note(f"messages are truncated to {made.message_bytes_max:,} bytes; see --max-message-bytes")
+    sink.value(as_document(info), f"{text}\nnext: dwctl security siem test {info.name}")
+    if info.message_bytes_max:
+        sink.note(f"messages are truncated to {info.message_bytes_max:,} bytes; see --max-message-bytes")
     if kind in {"syslog", "cef"}:
         sink.note("syslog has no acknowledgments; if the receiver crashes, fill gaps with `dwctl audit export`")
     elif kind == "splunk":
@@ -106,7 +107,7 @@ def add(
 @app.command("list", epilog="Example: dwctl security siem list")
 def list_(client: Client, sink: Output) -> None:
     """List sinks with their backlog and errors."""
-    found = client.ask(client.siem.ListSinks, client.siem_pb.ListSinksRequest())
+    reply = client.ask(client.siem.ListSinks, client.siem_pb.ListSinksRequest())
     columns = (
         "name",
         "kind",
@@ -116,11 +117,11 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="state", is_state=True),
     )
     out = sink
-    out.table(table("sinks", columns, map(_row, found.sinks)), as_document(found))
-    for one in found.sinks:
-        if one.failure:
-            out.note(f"{one.name} has been failing since {when(one.failing_since_unix_ms)}: {one.failure}")
-    if not found.sinks:
+    out.table(table("sinks", columns, map(_format_row, reply.sinks)), as_document(reply))
+    for info in reply.sinks:
+        if info.failure:
+            out.note(f"{info.name} has been failing since {when(info.failing_since_unix_ms)}: {info.failure}")
+    if not reply.sinks:
         out.note("no sinks are configured; see `dwctl security siem add --help`")
 
 
@@ -136,17 +137,17 @@ def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 def try_out(sink: Output, name: NameArgument, context: ContextOption = None) -> None:
     """Send a test event to a sink. Exits 1 if delivery fails."""
     with admin(context) as client:
-        found = client.change(client.siem.TestSink, client.siem_pb.TestSinkRequest(name=name))
-    text = f"failed: {found.failure}" if found.failure else "accepted the event siem:Test"
-    sink.value(as_document(found), f"sink {name} {text}")
-    if found.failure:
+        reply = client.change(client.siem.TestSink, client.siem_pb.TestSinkRequest(name=name))
+    text = f"failed: {reply.failure}" if reply.failure else "accepted the event siem:Test"
+    sink.value(as_document(reply), f"sink {name} {text}")
+    if reply.failure:
         raise typer.Exit(Exit.FAILED)
 
 
-def _row(sink: siem_pb2.Sink) -> tuple[str, ...]:
+def _format_row(sink: siem_pb2.Sink) -> tuple[str, ...]:
     behind = f"{sink.behind:,}" if sink.HasField("behind") else "unknown"
-    return sink.name, sink.kind, sink.endpoint, _takes(sink), behind, "failing" if sink.failure else "ok"
+    return sink.name, sink.kind, sink.endpoint, _describe_filter(sink), behind, "failing" if sink.failure else "ok"
 
 
-def _takes(sink: siem_pb2.Sink) -> str:
+def _describe_filter(sink: siem_pb2.Sink) -> str:
     return "security" if sink.security_only else "all"

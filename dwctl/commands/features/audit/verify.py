@@ -1,4 +1,4 @@
-"""dwctl audit verify: the offline verifier, on a file or on what the cluster exports."""
+"""dwctl audit verify: runs the offline verifier on a file or on a live export from the cluster."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def verify(
 
     Exits 1 at the first error, or 5 if an anchor cannot be read.
     """
-    anchors, period = _anchors(anchor or ()), filters.Filter(since=since, until=until).conditions()
+    anchors, period = _parse_anchors(anchor or ()), filters.Filter(since=since, until=until).conditions()
     if file is None:
         if key == "":
             raise InvalidArgument("audit.key", "--key is empty", hint=_KEY_HINT)
@@ -61,7 +61,7 @@ def verify(
             hint="pass only --key and --anchor",
         )
     with closing(_read(file, sink)) as chunks:
-        summary = _checked(chunks, pinned_key(key or ""), anchors, partial=False)
+        summary = _verify_chunks(chunks, pinned_key(key or ""), anchors, partial=False)
     sink.value(asdict(summary), "\n".join(map(visible, summary.lines())))
 
 
@@ -88,15 +88,15 @@ def _verify_cluster(
     *,
     ask_anchors: bool,
 ) -> None:
-    """The anchors are read first, so that the export reaches every root that they hold."""
+    """Verifies the cluster's audit log. Reads the anchors first, so that the export covers all their roots."""
     status = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
     unread: list[str] = []
     for held in client.stream(client.audit.ReadAnchors, client.audit_pb.ReadAnchorsRequest()) if ask_anchors else ():
-        anchors += _anchors(held.roots)
+        anchors += _parse_anchors(held.roots)
         unread += [f"{held.anchor}: {held.error}"] if held.error else []
     with closing(exported(client, period, Format.JSONL, sink)) as pieces:
         chunks = (piece.data for piece in pieces)
-        summary = _checked(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
+        summary = _verify_chunks(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:
         message = "\n".join(["the chain is intact, but these anchors could not confirm it:", *map(visible, unread)])
         raise Unavailable("audit.anchors_unread", message, hint="fix the anchors, or pass --skip-anchors")
@@ -107,7 +107,7 @@ def _verify_cluster(
         sink.note("no external anchor is configured; see `dwctl audit anchor add`")
 
 
-def _checked(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial: bool) -> Summary:
+def _verify_chunks(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial: bool) -> Summary:
     from dwd.base.formats.audit.verifier import Broken, Verifier
 
     verifier = Verifier(key, anchors, partial=partial)
@@ -120,7 +120,7 @@ def _checked(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial:
         raise Corrupt("audit.broken", str(broken), hint=hint, fault=broken.fault.value, line=broken.line) from None
 
 
-def _anchors(names: Iterable[str]) -> Anchored:
+def _parse_anchors(names: Iterable[str]) -> Anchored:
     from dwd.base.formats.audit.verifier import read_anchor
 
     try:

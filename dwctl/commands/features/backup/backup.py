@@ -1,4 +1,4 @@
-"""dwctl backup: the group, and the verbs that look after what a repository holds."""
+"""dwctl backup: registers the subcommands, and implements those that manage a repository's backups."""
 
 from __future__ import annotations
 
@@ -79,18 +79,19 @@ def list_(
 def show(client: Client, sink: Output, name: RepoArgument, backup: BackupArgument) -> None:
     """Show a backup's scope, size, roots and the job that created it."""
     request = client.repositories_pb.ListBackupsRequest(name=name, backup=backup or "-")
-    one = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS).backups[0]
+    info = client.ask(client.repositories.ListBackups, request, seconds=TARGET_SECONDS).backups[0]
     facts = {
-        "backup": f"{one.backup} of policy {one.policy}, as of {format_instant(one.cut_unix_ms)}",
-        "scope": f"{one.bucket}/{one.prefix}" if one.bucket else "the whole cluster",
-        "contains": f"{counted(one.versions, 'version')}, {format_bytes(one.object_bytes)}",
-        "run": one.job and f"{one.job} wrote {format_bytes(one.added_bytes)} in {format_duration(one.took_ms / 1000)}",
-        "Merkle root": one.merkle_root,
-        "content root": one.content_root,
-        "legal hold": one.legal_hold,
-        "locked until": one.locked_until_unix_ms and when(one.locked_until_unix_ms),
+        "backup": f"{info.backup} of policy {info.policy}, as of {format_instant(info.cut_unix_ms)}",
+        "scope": f"{info.bucket}/{info.prefix}" if info.bucket else "the whole cluster",
+        "contains": f"{counted(info.versions, 'version')}, {format_bytes(info.object_bytes)}",
+        "run": info.job
+        and f"{info.job} wrote {format_bytes(info.added_bytes)} in {format_duration(info.took_ms / 1000)}",
+        "Merkle root": info.merkle_root,
+        "content root": info.content_root,
+        "legal hold": info.legal_hold,
+        "locked until": info.locked_until_unix_ms and when(info.locked_until_unix_ms),
     }
-    sink.value(as_document(one), "\n".join(f"{what:<13}{fact}" for what, fact in facts.items() if fact))
+    sink.value(as_document(info), "\n".join(f"{what:<13}{fact}" for what, fact in facts.items() if fact))
 
 
 @app.command(epilog='Example: dwctl backup hold vault b17 --reason "case 2026-114"')

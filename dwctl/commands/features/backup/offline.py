@@ -53,12 +53,12 @@ def write_identity(file: Path) -> str:
 
 
 def run(work: Coroutine[None, None, A]) -> A:
-    """Does the work on an event loop of its own."""
+    """Runs the coroutine on a new event loop."""
     return asyncio.run(work)
 
 
 class Choice(NamedTuple):
-    """Says which objects are meant."""
+    """Selects objects by backup or point in time, bucket and prefix."""
 
     backup: str
     at: str
@@ -67,7 +67,7 @@ class Choice(NamedTuple):
 
 
 class Opened:
-    """Works on one repository and prints the result. A method that returns lines returns what was wrong."""
+    """Runs offline commands on one repository and prints the results. Methods return the problems found."""
 
     def __init__(self, location: str, identity: Path, sink: Output) -> None:
         self._location, self._identity, self._sink = location, identity, sink
@@ -85,7 +85,7 @@ class Opened:
             }
             for b in chain.manifests
         ]
-        windows = [one for one in windows if one.first < one.last]
+        windows = [span for span in windows if span.first < span.last]
         spans = [
             {"policy": w.policy, "from_unix_ms": stamp_ms(w.first), "to_unix_ms": stamp_ms(w.last)} for w in windows
         ]
@@ -96,43 +96,45 @@ class Opened:
         document = {"fingerprint": repository.fingerprint, "backups": backups, "windows": spans, "damage": damage}
         self._sink.note(f"repository {repository.fingerprint} of cluster {repository.config.owner}")
         self._sink.table(table("backups", ("backup", "policy", "as of", "versions", "size"), rows), document)
-        for one in windows:
-            self._sink.note(f"{one.policy}: any time from {time_of(one.first)} to {time_of(one.last)} can be restored")
+        for span in windows:
+            self._sink.note(
+                f"{span.policy}: any time from {time_of(span.first)} to {time_of(span.last)} can be restored"
+            )
         return damage
 
     async def list_objects(self, choice: Choice) -> list[str]:
         async with self._reading() as repository:
-            async for one in extraction.current_objects(*await self._view(repository, choice)):
-                name, size, modified = one.name, one.content.size, time_of(one.content.modified)
+            async for entry in extraction.current_objects(*await self._view(repository, choice)):
+                name, size, modified = entry.name, entry.content.size, time_of(entry.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
-                self._sink.value(document, f"{modified}\t{size}\t{_shown(name)}")
+                self._sink.value(document, f"{modified}\t{size}\t{_format_name(name)}")
         return []
 
     async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
         count = size = failed = 0
-        troubles, by_disabled_key = [], Counter[str]()
+        problems, by_disabled_key = [], Counter[str]()
         async with self._reading() as repository:
             view, scope = await self._view(repository, choice)
             extraction.prepare(directory)
-            disabled = await self._disabled_keys(Reader(repository), view, required=skip_disabled_keys)
-            async for one in extraction.current_objects(view, scope):
+            disabled = await self._read_disabled_keys(Reader(repository), view, required=skip_disabled_keys)
+            async for entry in extraction.current_objects(view, scope):
                 try:
-                    if (key := extraction.named_key_of(one)) in disabled:
+                    if (key := extraction.named_key_of(entry)) in disabled:
                         by_disabled_key[key] += 1
                         if skip_disabled_keys:
                             continue
-                    file = await extraction.extract(view, one, directory)
+                    file = await extraction.extract(view, entry, directory)
                 except (Corrupt, PermissionDenied, VersionRefused) as error:
                     failed += 1
                     if failed <= FINDINGS_MAX:
-                        troubles.append(f"{_shown(one.name)} was not extracted: {error.message}")
+                        problems.append(f"{_format_name(entry.name)} was not extracted: {error.message}")
                     continue
-                count, size = count + 1, size + one.content.size
+                count, size = count + 1, size + entry.content.size
                 if file.parent == directory / extraction.ODD_KEYS:
-                    self._sink.note(f"extracted {_shown(one.name)} as {file}")
-        fate = "skipped" if skip_disabled_keys else "included, because --skip-disabled-keys was not passed"
+                    self._sink.note(f"extracted {_format_name(entry.name)} as {file}")
+        handling = "skipped" if skip_disabled_keys else "included, because --skip-disabled-keys was not passed"
         for key, number in by_disabled_key.items():
-            self._sink.note(f"key {key} is disabled: {counted(number, 'object')} encrypted with it {fate}")
+            self._sink.note(f"key {key} is disabled: {counted(number, 'object')} encrypted with it {handling}")
         if choice.bucket and not count + failed:
             message = f"{choice.bucket}/{choice.prefix} had no objects to extract at {time_of(view.stamp)}"
             raise NotFound(
@@ -140,26 +142,26 @@ class Opened:
                 message,
                 hint="list objects with --objects, or specify an earlier time with --at",
             )
-        said = f"extracted {counted(count, 'object')} ({format_bytes(size)}) to {directory}"
-        said += f"; {failed} failed" if failed else ""
-        self._sink.value({"objects": count, "bytes": size, "failed": failed, "troubles": troubles}, said)
-        return troubles
+        summary = f"extracted {counted(count, 'object')} ({format_bytes(size)}) to {directory}"
+        summary += f"; {failed} failed" if failed else ""
+        self._sink.value({"objects": count, "bytes": size, "failed": failed, "troubles": problems}, summary)
+        return problems
 
     async def verify(self) -> list[str]:
         async with self._reading() as repository:
-            census = RepoScan(repository)
-            chain = await census.take({})
-            files, size = await census.total(needed=True)
+            scan = RepoScan(repository)
+            chain = await scan.take({})
+            files, size = await scan.total(needed=True)
             with self._sink.progress() as progress:
                 task = progress.add_task("reading", total=size)
-                async for file in census.needed():
-                    await census.check(file)
+                async for file in scan.needed():
+                    await scan.check(file)
                     progress.advance(task, file.size)
-        backups, findings = len(chain.manifests), [*census.findings.values(), *incomplete(chain)]
+        backups, findings = len(chain.manifests), [*scan.findings.values(), *incomplete(chain)]
         verdict = "FAILED" if findings else "SUCCESSFUL"
         document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
-        said = f"{verdict}: read {counted(backups, 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
-        self._sink.value(document, said)
+        summary = f"{verdict}: read {counted(backups, 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
+        self._sink.value(document, summary)
         return findings
 
     async def export(self, to: Path, volume_bytes: int) -> None:
@@ -172,8 +174,8 @@ class Opened:
 
     @asynccontextmanager
     async def _reading(self) -> AsyncIterator[Repository]:
-        """Says if a prune may have run meanwhile. A reader writes nothing, so no prune can know of it."""
-        async with _repository(self._location, self._identity) as repository:
+        """Opens the repository, and warns if it changed meanwhile. Readers take no lock, so a prune may run."""
+        async with _open_repository(self._location, self._identity) as repository:
             generation = repository.config.generation
 
             async def note_prune() -> None:
@@ -190,7 +192,7 @@ class Opened:
                 raise
             await note_prune()
 
-    async def _disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
+    async def _read_disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
         try:
             return await extraction.disabled_keys(reader, view)
         except (Corrupt, NotFound, VersionRefused) as error:
@@ -219,7 +221,7 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
     async with open_target(to) if to else nullcontext() as target:
         for volume in volumes:
             try:
-                async with _repository(str(volume), identity) as repository:
+                async with _open_repository(str(volume), identity) as repository:
                     inventory, lacking = await import_volume(repository, target)
             except Corrupt as error:
                 raise Corrupt(
@@ -227,13 +229,13 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
                 ) from error
             labels.append(inventory.label)
             sink.note(f"verified {inventory.label}")
-    said = f"{to} is still missing volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
+    summary = f"{to} is still missing volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
     document = {"verified": labels, "lacking": lacking, "complete": bool(to) and not lacking}
-    sink.value(document, said if to else f"verified {counted(len(labels), 'volume')}")
+    sink.value(document, summary if to else f"verified {counted(len(labels), 'volume')}")
 
 
 @asynccontextmanager
-async def _repository(location: str, identity: Path) -> AsyncIterator[Repository]:
+async def _open_repository(location: str, identity: Path) -> AsyncIterator[Repository]:
     async with open_target(location) as target:
         try:
             repository = await open_repository(target, read_identity(identity), scratch=Path(tempfile.gettempdir()))
@@ -245,6 +247,6 @@ async def _repository(location: str, identity: Path) -> AsyncIterator[Repository
         yield repository
 
 
-def _shown(name: VersionName) -> str:
-    """Returns a name without the characters that would steer a terminal."""
+def _format_name(name: VersionName) -> str:
+    """Formats an object's name without terminal control characters."""
     return visible(f"{name.bucket}/{name.key}")

@@ -1,4 +1,4 @@
-"""dwctl backup policy, run and status: what is backed up, and how well it is protected."""
+"""dwctl backup policy, run and status: manage backup policies, start backups and report on them."""
 
 from __future__ import annotations
 
@@ -76,12 +76,12 @@ def set_(
         prefix=prefix,
         schedule="" if schedule == "off" else schedule,
         zone=zone,
-        window_seconds=_number(window, parse_duration, bits=32),
+        window_seconds=_parse_bounded(window, parse_duration, bits=32),
         continuous=continuous,
         urgent=urgent,
-        bytes_per_second=_number(bandwidth, parse_rate, bits=63),
-        hold_bytes=_number(hold_bytes, parse_bytes, bits=63),
-        rpo_objective_seconds=_number(rpo, parse_duration, bits=32),
+        bytes_per_second=_parse_bounded(bandwidth, parse_rate, bits=63),
+        hold_bytes=_parse_bounded(hold_bytes, parse_bytes, bits=63),
+        rpo_objective_seconds=_parse_bounded(rpo, parse_duration, bits=32),
         keep_last=keep_last,
         keep_daily=keep_daily,
         keep_weekly=keep_weekly,
@@ -90,17 +90,23 @@ def set_(
         keep_point_in_time_days=keep_point_in_time,
     )
     request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
-    made = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
-    sink.value(as_document(made), "\n".join(_lines(made)))
+    policy = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
+    sink.value(as_document(policy), "\n".join(_describe_policy(policy)))
 
 
 @app.command("list", epilog="Example: dwctl backup policy list --json")
 def list_(client: Client, sink: Output) -> None:
     """List backup policies with their settings."""
-    reply = _ask(client, "")
+    reply = _fetch_policies(client, "")
     rows = [
-        (one.name, one.settings.repo, _scope(one.settings), _times(one.settings), _keeps(one.settings))
-        for one in reply.policies
+        (
+            info.name,
+            info.settings.repo,
+            _format_scope(info.settings),
+            _format_schedule(info.settings),
+            _format_retention(info.settings),
+        )
+        for info in reply.policies
     ]
     columns = ("name", "repository", "scope", "when", Column(name="keeps", rank=1))
     sink.table(table("policies", columns, rows), as_document(reply))
@@ -109,8 +115,10 @@ def list_(client: Client, sink: Output) -> None:
 @app.command(epilog="Example: dwctl backup policy show nightly")
 def show(client: Client, sink: Output, name: PolicyArgument) -> None:
     """Show a policy's settings and status."""
-    for one in _ask(client, name).policies:
-        sink.value(as_document(one), "\n".join((*_lines(one), *(f"ALARM: {text}" for text in one.alarms))))
+    for policy in _fetch_policies(client, name).policies:
+        sink.value(
+            as_document(policy), "\n".join((*_describe_policy(policy), *(f"ALARM: {text}" for text in policy.alarms)))
+        )
 
 
 @app.command(epilog="Example: dwctl backup policy remove nightly --yes")
@@ -144,24 +152,27 @@ def status(
 
     The RPO is the age of the oldest change that is not backed up yet.
     """
-    reply = _ask(client, policy)
-    rows = [(one.name, _last(one), _next(one), _rpo(one), _until(one)) for one in reply.policies]
+    reply = _fetch_policies(client, policy)
+    rows = [
+        (info.name, _format_last_backup(info), _format_next_run(info), _format_rpo(info), _format_recovery_point(info))
+        for info in reply.policies
+    ]
     columns = ("policy", "last backup", Column(name="next", rank=1), "rpo", "recoverable until")
     sink.table(table("policies", columns, rows), as_document(reply))
-    alarms = dict.fromkeys(text for one in reply.policies for text in one.alarms)
+    alarms = dict.fromkeys(text for info in reply.policies for text in info.alarms)
     for text in alarms if rows else ["nothing is backed up; create a policy with `dwctl backup policy set`"]:
         sink.note(f"ALARM: {text}")
     if check and (alarms or not rows):
         raise typer.Exit(Exit.FAILED)
 
 
-def _ask(client: Client, name: str) -> ListBackupPoliciesReply:
+def _fetch_policies(client: Client, name: str) -> ListBackupPoliciesReply:
     request = client.backups_pb.ListBackupPoliciesRequest(name=name)
     reply: ListBackupPoliciesReply = client.ask(client.backups.ListBackupPolicies, request, seconds=ASK_SECONDS)
     return reply
 
 
-def _number(text: str | None, parse: Callable[[str], int], *, bits: int) -> int | None:
+def _parse_bounded(text: str | None, parse: Callable[[str], int], *, bits: int) -> int | None:
     if text is None:
         return None
     if (number := parse(text)) >> bits:
@@ -169,50 +180,50 @@ def _number(text: str | None, parse: Callable[[str], int], *, bits: int) -> int 
     return number
 
 
-def _lines(info: BackupPolicyInfo) -> Iterator[str]:
+def _describe_policy(info: BackupPolicyInfo) -> Iterator[str]:
     settings = info.settings
     speed = f"up to {format_bytes(settings.bytes_per_second)}/s" if settings.bytes_per_second else "no limit"
-    yield f"policy {info.name}: {_scope(settings)} to repository {settings.repo}"
-    yield f"  when        {_times(settings)}"
-    yield f"  keeps       {_keeps(settings)}"
+    yield f"policy {info.name}: {_format_scope(settings)} to repository {settings.repo}"
+    yield f"  when        {_format_schedule(settings)}"
+    yield f"  keeps       {_format_retention(settings)}"
     yield f"  speed       {speed}, {'urgent' if settings.urgent else 'yields to clients'}"
     yield f"  history     {format_bytes(info.held_bytes)} now, up to {format_bytes(settings.hold_bytes)} per shard"
     if settings.rpo_objective_seconds:
         yield f"  objective   rpo {format_duration(settings.rpo_objective_seconds)}"
-    yield f"  next run    {_next(info)}"
+    yield f"  next run    {_format_next_run(info)}"
     if info.last_backup:
-        yield f"  last backup {_last(info)}"
-        yield f"  recoverable until {_until(info)}, rpo {_rpo(info)}"
+        yield f"  last backup {_format_last_backup(info)}"
+        yield f"  recoverable until {_format_recovery_point(info)}, rpo {_format_rpo(info)}"
     else:
         yield f"Data is not protected until the first backup: dwctl backup run {info.name}"
 
 
-def _scope(settings: BackupSettings) -> str:
+def _format_scope(settings: BackupSettings) -> str:
     return f"{settings.bucket}/{settings.prefix}" if settings.bucket else "the cluster"
 
 
-def _times(settings: BackupSettings) -> str:
+def _format_schedule(settings: BackupSettings) -> str:
     window = f" within {format_duration(settings.window_seconds)}" if settings.window_seconds else ""
     runs = f"{settings.schedule} ({settings.zone}){window}" if settings.schedule else "manual"
     return f"{runs}, continuous" if settings.continuous else runs
 
 
-def _keeps(settings: BackupSettings) -> str:
+def _format_retention(settings: BackupSettings) -> str:
     counts = ((what.replace("_", " "), getattr(settings, f"keep_{what}")) for what in _KEPT)
     return ", ".join(f"{count} {what}" for what, count in counts if count) or "everything"
 
 
-def _last(info: BackupPolicyInfo) -> str:
+def _format_last_backup(info: BackupPolicyInfo) -> str:
     return f"{info.last_backup} {format_instant(info.last_backup_unix_ms)}" if info.last_backup else "-"
 
 
-def _next(info: BackupPolicyInfo) -> str:
+def _format_next_run(info: BackupPolicyInfo) -> str:
     return f"{info.running_job} is running" if info.running_job else when(info.next_unix_ms)
 
 
-def _rpo(info: BackupPolicyInfo) -> str:
+def _format_rpo(info: BackupPolicyInfo) -> str:
     return format_duration(info.rpo_seconds) if info.HasField("rpo_seconds") else "-"
 
 
-def _until(info: BackupPolicyInfo) -> str:
+def _format_recovery_point(info: BackupPolicyInfo) -> str:
     return format_instant(info.recoverable_until_unix_ms) if info.recoverable_until_unix_ms else "-"

@@ -1,4 +1,4 @@
-"""dwctl backup repo: the places where backups lie."""
+"""dwctl backup repo: manages backup repositories."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def add(
     request = client.repositories_pb.AddRepositoryRequest(
         name=name, location=location, recipients=recipient, escrows=escrow, lock_days=lock_days
     )
-    made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
-    _print(sink, made, f"next: dwctl backup policy set nightly --repo {name} --schedule daily")
+    repository = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
+    _print(sink, repository, f"next: dwctl backup policy set nightly --repo {name} --schedule daily")
 
 
 @app.command(epilog="Example: dwctl backup repo attach old /mnt/backups --identity vault.key")
@@ -79,8 +79,8 @@ def attach(
     request = client.repositories_pb.AddRepositoryRequest(
         name=name, location=location, identity=text, take_over=take_over
     )
-    made = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
-    _print(sink, made, f"next: dwctl backup list {name}")
+    repository = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
+    _print(sink, repository, f"next: dwctl backup list {name}")
 
 
 @app.command("list", epilog="Example: dwctl backup repo list --json")
@@ -90,12 +90,12 @@ def list_(sink: Output, context: ContextOption = None) -> None:
         reply = client.ask(client.repositories.ListRepositories, client.repositories_pb.ListRepositoriesRequest())
     depths = ("catalogue", "content", "restore")
     rows = []
-    for one in reply.repositories:
-        verdicts = {work.work: "overdue" if work.overdue else work.verdict for work in one.upkeep}
-        rows.append((one.name, one.location, _access(one), *(verdicts.get(depth) or "-" for depth in depths)))
+    for info in reply.repositories:
+        verdicts = {work.work: "overdue" if work.overdue else work.verdict for work in info.upkeep}
+        rows.append((info.name, info.location, _format_access(info), *(verdicts.get(depth) or "-" for depth in depths)))
     columns = ("name", "location", Column(name="access", rank=1), *depths)
     sink.table(table("repositories", columns, rows), as_document(reply))
-    sound_alarms(sink, (alarm for one in reply.repositories for alarm in one.alarms))
+    sound_alarms(sink, (alarm for info in reply.repositories for alarm in info.alarms))
 
 
 @app.command(epilog="Example: dwctl backup repo show vault")
@@ -103,9 +103,9 @@ def show(sink: Output, name: RepoArgument, context: ContextOption = None) -> Non
     """Show a repository's recipients and verification results. Exits 1 if there is an alarm."""
     with admin(context) as client:
         request = client.repositories_pb.ShowRepositoryRequest(name=name)
-        found = client.ask(client.repositories.ShowRepository, request, seconds=TARGET_SECONDS)
-    _print(sink, found)
-    sound_alarms(sink, found.alarms)
+        repository = client.ask(client.repositories.ShowRepository, request, seconds=TARGET_SECONDS)
+    _print(sink, repository)
+    sound_alarms(sink, repository.alarms)
 
 
 @app.command(epilog='Example: dwctl backup repo recipients vault --escrow "$(dwctl backup keygen safe.key)"')
@@ -159,24 +159,24 @@ def sound_alarms(sink: Output, alarms: Iterable[str]) -> None:
 
 
 def _print(sink: Output, info: RepositoryInfo, *more: str) -> None:
-    sink.value(as_document(info), "\n".join((*_lines(info), *more)))
+    sink.value(as_document(info), "\n".join((*_describe_repository(info), *more)))
 
 
-def _lines(info: RepositoryInfo) -> Iterator[str]:
-    yield f"repository {info.name} at {info.location} ({_access(info)})"
+def _describe_repository(info: RepositoryInfo) -> Iterator[str]:
+    yield f"repository {info.name} at {info.location} ({_format_access(info)})"
     if info.fingerprint:
         yield f"  fingerprint {info.fingerprint}"
         yield f"  owner       cluster {info.owner}"
     if info.lock_days:
         yield f"  object lock {counted(info.lock_days, 'day')}"
-    yield from (f"  recipient   {one}" for one in info.recipients)
-    yield from (f"  escrow      {one}" for one in info.escrows)
-    for one in info.upkeep:
-        yield f"  {one.work:<11} " + (f"{one.schedule}, next {when(one.next_unix_ms)}" if one.schedule else "off")
-        if one.verdict:
-            yield f"    {one.verdict} {when(one.ended_unix_ms)}: {one.summary}"
-        yield from (f"    - {finding}" for finding in one.findings)
+    yield from (f"  recipient   {recipient}" for recipient in info.recipients)
+    yield from (f"  escrow      {escrow}" for escrow in info.escrows)
+    for task in info.upkeep:
+        yield f"  {task.work:<11} " + (f"{task.schedule}, next {when(task.next_unix_ms)}" if task.schedule else "off")
+        if task.verdict:
+            yield f"    {task.verdict} {when(task.ended_unix_ms)}: {task.summary}"
+        yield from (f"    - {finding}" for finding in task.findings)
 
 
-def _access(info: RepositoryInfo) -> str:
+def _format_access(info: RepositoryInfo) -> str:
     return "read-only" if info.read_only else "read-write"

@@ -92,11 +92,13 @@ def proof(
     client: Client, sink: Output, job: Annotated[str, typer.Argument(help="The restore job, such as j142.")]
 ) -> None:
     """Show the point in time that a restore recovered, and its content proof."""
-    found = restore_document(client, job)
-    facts = {name: found[name] for name in ("repo", "backup", "recovered")} | (found.get("proof") or {"proof": "none"})
+    document = restore_document(client, job)
+    facts = {name: document[name] for name in ("repo", "backup", "recovered")} | (
+        document.get("proof") or {"proof": "none"}
+    )
     facts |= {name: ", ".join(value) for name, value in facts.items() if isinstance(value, list)}
     lines = [f"{name.replace('_', ' '):<14} {value}" for name, value in facts.items() if value != ""]
-    sink.value(found, "\n".join([*lines, *found["notes"], *(f"to do: {one}" for one in found["remaining"])]))
+    sink.value(document, "\n".join([*lines, *document["notes"], *(f"to do: {task}" for task in document["remaining"])]))
 
 
 def restore_document(client: Client, job: str) -> dict[str, Any]:

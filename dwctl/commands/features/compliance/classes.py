@@ -1,4 +1,4 @@
-"""dwctl compliance classify, classes, retain, hold and proposal: the classes of data, and what they keep."""
+"""dwctl compliance classify, classes, retain, hold and proposal: manage data classes and their retention."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def classify(
     """Assign a data class to a bucket, prefix or tag. All access to phi and pci data is audited."""
     label = client.classes_pb.ClassLabel(data_class=data_class, prefix=prefix, tag=tag)
     request = client.classes_pb.ClassifyRequest(bucket=bucket, label=label, lower=lower, reason=reason)
-    with _classifying(client, sink, request, enforce=enforce, yes=yes):
+    with _confirm_and_enforce(client, sink, request, enforce=enforce, yes=yes):
         changes = client.change(client.classes.Classify, request)
     _show_changes(sink, changes)
 
@@ -73,13 +73,13 @@ def classes(
     bucket: Annotated[str, typer.Argument(help="The bucket; default: all buckets that have a label.")] = "",
 ) -> None:
     """List bucket labels, with the retention and legal holds of each class."""
-    found = client.ask(client.classes.ListClasses, client.classes_pb.ListClassesRequest(bucket=bucket))
-    rows = [row for one in found.buckets for row in _rows(one, one.bucket)]
-    rows += [row for one in found.deleted_buckets for row in _rows(one, f"{one.bucket} (deleted)")]
-    kept = {one.data_class for one in found.retentions} | {one.data_class for one in found.holds}
-    labels = [client.classes_pb.ClassLabel(data_class=one) for one in sorted(kept)]
-    cluster = client.classes_pb.BucketClasses(labels=labels, retentions=found.retentions, holds=found.holds)
-    _show(sink, [*rows, *_rows(cluster, "(all buckets)")], as_document(found))
+    reply = client.ask(client.classes.ListClasses, client.classes_pb.ListClassesRequest(bucket=bucket))
+    rows = [row for entry in reply.buckets for row in _format_rows(entry, entry.bucket)]
+    rows += [row for entry in reply.deleted_buckets for row in _format_rows(entry, f"{entry.bucket} (deleted)")]
+    retained = {entry.data_class for entry in reply.retentions} | {entry.data_class for entry in reply.holds}
+    labels = [client.classes_pb.ClassLabel(data_class=entry) for entry in sorted(retained)]
+    cluster = client.classes_pb.BucketClasses(labels=labels, retentions=reply.retentions, holds=reply.holds)
+    _show(sink, [*rows, *_format_rows(cluster, "(all buckets)")], as_document(reply))
 
 
 @app.command(epilog="Example: dwctl compliance retain phi 6y")
@@ -101,7 +101,7 @@ def retain(
         data_class=data_class, bucket=bucket, seconds=seconds, shorten=shorten, reason=reason
     )
     warning = f"new {data_class} data cannot be deleted by anyone for {period}" if seconds else ""
-    _agree(client, warning, yes=yes, retain=request)
+    _confirm_change(client, warning, yes=yes, retain=request)
     _show_changes(sink, client.change(client.classes.SetClassRetention, request))
 
 
@@ -117,7 +117,7 @@ def place(
 ) -> None:
     """Place a legal hold on a data class. All its versions are kept until the hold is released."""
     request = client.classes_pb.PlaceLegalHoldRequest(name=name, data_class=data_class, bucket=bucket, reason=reason)
-    _agree(client, yes=yes, hold=request)
+    _confirm_change(client, yes=yes, hold=request)
     _show_changes(sink, client.change(client.classes.PlaceLegalHold, request))
 
 
@@ -145,7 +145,7 @@ def list_proposals(
 ) -> None:
     """List the classes proposed by the detectors. Enable the detectors with the setting classes.detect_percent."""
     request = client.classes_pb.ListClassProposalsRequest(dismissed=dismissed)
-    found = client.ask(client.classes.ListClassProposals, request)
+    reply = client.ask(client.classes.ListClassProposals, request)
     columns = (
         "proposal",
         "bucket",
@@ -157,17 +157,17 @@ def list_proposals(
     )
     rows = [
         (
-            one.name,
-            one.bucket,
-            one.prefix or "-",
-            one.data_class + (" (dismissed)" if one.dismissed_by else ""),
-            one.detector,
-            one.key,
-            format_time(one.seen_unix_ms),
+            proposal.name,
+            proposal.bucket,
+            proposal.prefix or "-",
+            proposal.data_class + (" (dismissed)" if proposal.dismissed_by else ""),
+            proposal.detector,
+            proposal.key,
+            format_time(proposal.seen_unix_ms),
         )
-        for one in found.proposals
+        for proposal in reply.proposals
     ]
-    sink.table(table("proposals", columns, rows), as_document(found))
+    sink.table(table("proposals", columns, rows), as_document(reply))
 
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal accept p5f0c81d2e4")
@@ -177,11 +177,13 @@ def accept(
     """Accept a proposal and assign its class to its prefix."""
     pb = client.classes_pb
     known = client.ask(client.classes.ListClassProposals, pb.ListClassProposalsRequest(dismissed=True)).proposals
-    if (found := next((one for one in known if one.name == name), None)) is None:
+    if (proposal := next((candidate for candidate in known if candidate.name == name), None)) is None:
         hint = "see `dwctl compliance proposal list`"
         raise NotFound("classification.no_such_proposal", f"proposal {name!r} not found", hint=hint)
-    label = pb.ClassLabel(data_class=found.data_class, prefix=found.prefix)
-    with _classifying(client, sink, pb.ClassifyRequest(bucket=found.bucket, label=label), enforce=enforce, yes=yes):
+    label = pb.ClassLabel(data_class=proposal.data_class, prefix=proposal.prefix)
+    with _confirm_and_enforce(
+        client, sink, pb.ClassifyRequest(bucket=proposal.bucket, label=label), enforce=enforce, yes=yes
+    ):
         changes = client.change(
             client.classes.DecideClassProposal, pb.DecideClassProposalRequest(name=name, accept=True)
         )
@@ -196,16 +198,16 @@ def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
 
 
 @contextmanager
-def _classifying(
-    client: Client, sink: Output, asked: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool
+def _confirm_and_enforce(
+    client: Client, sink: Output, change: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool
 ) -> Iterator[None]:
-    """Asks all questions before the block gives the class. After it, enables the framework that the class calls for."""
-    _agree(client, yes=yes, classify=asked)
-    framework = FRAMEWORKS.get(asked.label.data_class.lower())
+    """Asks for all confirmations before the block assigns the class, then enables the class's framework."""
+    _confirm_change(client, yes=yes, classify=change)
+    framework = FRAMEWORKS.get(change.label.data_class.lower())
     if framework is None or not enforce:
         yield
         return
-    request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=asked.bucket, reason="classified")
+    request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=change.bucket, reason="classified")
     plan = client.ask(client.compliance.PlanFramework, request)
     agree_to(plan, sink, yes=yes)
     yield
@@ -215,8 +217,8 @@ def _classifying(
         sink.note(f"{plan.title} is enabled; run `dwctl compliance status` to see its checks")
 
 
-def _agree(client: Client, warning: str = "", *, yes: bool, **change: Any) -> None:
-    """Asks before what cannot be taken back."""
+def _confirm_change(client: Client, warning: str = "", *, yes: bool, **change: Any) -> None:
+    """Asks for confirmation if the change is irreversible."""
     plan = client.ask(client.classes.PlanClassChange, client.classes_pb.PlanClassChangeRequest(**change))
     locking = (
         f"versioning and object lock will be enabled permanently on {first_few(plan.gain_lock)}"
@@ -228,7 +230,7 @@ def _agree(client: Client, warning: str = "", *, yes: bool, **change: Any) -> No
 
 
 def _show_changes(sink: Output, changes: classes_pb2.ClassChanges) -> None:
-    _show(sink, [row for one in changes.buckets for row in _rows(one, one.bucket)], as_document(changes))
+    _show(sink, [row for entry in changes.buckets for row in _format_rows(entry, entry.bucket)], as_document(changes))
     if changes.gain_lock:
         sink.note(f"versioning and object lock are now enabled on {first_few(changes.gain_lock)}")
     for warning in changes.warnings:
@@ -240,9 +242,9 @@ def _show(sink: Output, rows: list[tuple[str, ...]], document: dict[str, Any]) -
     sink.table(table("labels", columns, rows), document)
 
 
-def _rows(bucket: classes_pb2.BucketClasses, name: str) -> Iterator[tuple[str, ...]]:
-    periods = {one.data_class: format_period(one.seconds) for one in bucket.retentions}
+def _format_rows(bucket: classes_pb2.BucketClasses, name: str) -> Iterator[tuple[str, ...]]:
+    periods = {retention.data_class: format_period(retention.seconds) for retention in bucket.retentions}
     for label in bucket.labels:
-        holds = ", ".join(one.name for one in bucket.holds if one.data_class == label.data_class)
+        holds = ", ".join(hold.name for hold in bucket.holds if hold.data_class == label.data_class)
         cells = (label.data_class, label.prefix, label.tag, periods.get(label.data_class), holds)
         yield (name, *(cell or "-" for cell in cells))

@@ -1,4 +1,4 @@
-"""dwctl compliance controls and report: the paragraphs of a framework, and how each stands or fared."""
+"""dwctl compliance controls and report: show a framework's controls, with their current and past status."""
 
 from __future__ import annotations
 
@@ -54,24 +54,27 @@ def controls(
     """List a framework's controls, or show one with its checks and evidence."""
     with admin(context) as client:
         request = client.attestation_pb.ListControlsRequest(framework=framework, bucket=bucket)
-        found = client.ask(client.attestation.ListControls, request)
+        reply = client.ask(client.attestation.ListControls, request)
     if framework is None:
-        sink.table(_counts_table(found), as_document(found))
+        sink.table(_build_counts_table(reply), as_document(reply))
         sink.note("yours: controls that software cannot attest, such as policies, training and premises")
         sink.note("to list the controls of one framework, run `dwctl compliance controls hipaa`")
         return
-    whole = found.frameworks[0]
-    for number, one in reversed(list(enumerate(whole.controls))):
-        if (checked and not one.control.checks) or (paragraph and not _is_named(one.control, paragraph)):
-            del whole.controls[number]
-    if paragraph and not whole.controls:
+    assessment = reply.frameworks[0]
+    for number, result in reversed(list(enumerate(assessment.controls))):
+        if (checked and not result.control.checks) or (paragraph and not _is_named(result.control, paragraph)):
+            del assessment.controls[number]
+    if paragraph and not assessment.controls:
         hint = f"see `dwctl compliance controls {framework}`"
         raise NotFound("compliance.no_control", f"{framework.label} has no control {paragraph[:40]!r}", hint=hint)
     if paragraph:
-        sink.value(as_document(found), "\n\n".join("\n".join(_explanation_lines(one, whole)) for one in whole.controls))
+        sink.value(
+            as_document(reply),
+            "\n\n".join("\n".join(_explain_control(result, assessment)) for result in assessment.controls),
+        )
     else:
-        sink.table(_controls_table(whole), as_document(found))
-        sink.note(f"the scope is {whole.scope}; each state covers only dwd's part of the control")
+        sink.table(_build_controls_table(assessment), as_document(reply))
+        sink.note(f"the scope is {assessment.scope}; each state covers only dwd's part of the control")
 
 
 @app.command(epilog="Example: dwctl compliance report soc2 --from 2026-01-01 --to 2026-06-30 --pdf soc2.pdf")
@@ -101,15 +104,18 @@ def report(
         reply = client.ask(client.attestation.GetComplianceReport, request, seconds=REPORT_SECONDS)
     for path, form in files.items():
         with blaming(path), replacing(path, mode=0o600) as stream:
-            stream.writelines(one.content for one in reply.files if one.format == form)
-    found = reply.report
-    tables = [_period_table(found.assessment), *filter(lambda one: one.rows, [_exceptions_table(found.assessment)])]
-    lines = [*_heading(found), *(f"wrote {path}" for path in files)]
-    sink.page(lines, tables if sink.as_json or not files else (), as_document(found))
+            stream.writelines(file.content for file in reply.files if file.format == form)
+    result = reply.report
+    tables = [
+        _build_period_table(result.assessment),
+        *filter(lambda candidate: candidate.rows, [_build_exceptions_table(result.assessment)]),
+    ]
+    lines = [*_summarize_report(result), *(f"wrote {path}" for path in files)]
+    sink.page(lines, tables if sink.as_json or not files else (), as_document(result))
 
 
 def period(since: str, until: str) -> dict[str, int]:
-    """Returns the fields of a request. Raises InvalidArgument."""
+    """Parses --from and --to into the time fields of a request. Raises InvalidArgument."""
     return parse_span(since, until, now_unix_ms())
 
 
@@ -117,11 +123,11 @@ def _is_named(control: pb.Control, paragraph: str) -> bool:
     return paragraph.casefold() in {name.casefold() for name in (control.paragraph, *control.also)}
 
 
-def _state(one: pb.ControlAssessment) -> str:
-    return one.status.state if one.control.checks else "not assessed, yours"
+def _format_state(result: pb.ControlAssessment) -> str:
+    return result.status.state if result.control.checks else "not assessed, yours"
 
 
-def _counts_table(found: pb.ListControlsReply) -> Table:
+def _build_counts_table(reply: pb.ListControlsReply) -> Table:
     states = (State.ENFORCED, State.VIOLATED, State.NOT_ASSESSED, State.NOT_APPLICABLE)
     columns: tuple[str | Column, ...] = (
         "framework",
@@ -130,13 +136,13 @@ def _counts_table(found: pb.ListControlsReply) -> Table:
         Column(name="scope", rank=1),
     )
     rows = []
-    for whole in found.frameworks:
-        counts = Counter(one.status.state if one.control.checks else "yours" for one in whole.controls)
-        rows.append((whole.framework, *(str(counts[state]) for state in (*states, "yours")), whole.scope))
+    for assessment in reply.frameworks:
+        counts = Counter(result.status.state if result.control.checks else "yours" for result in assessment.controls)
+        rows.append((assessment.framework, *(str(counts[state]) for state in (*states, "yours")), assessment.scope))
     return table("frameworks", columns, rows)
 
 
-def _controls_table(whole: pb.Assessment) -> Table:
+def _build_controls_table(assessment: pb.Assessment) -> Table:
     columns = (
         "control",
         Column(name="state", is_state=True),
@@ -145,56 +151,65 @@ def _controls_table(whole: pb.Assessment) -> Table:
         Column(name="checks", rank=1),
     )
     rows = (
-        (one.control.paragraph, _state(one), one.control.title, *map(" ".join, (one.control.also, one.control.checks)))
-        for one in whole.controls
+        (
+            result.control.paragraph,
+            _format_state(result),
+            result.control.title,
+            *map(" ".join, (result.control.also, result.control.checks)),
+        )
+        for result in assessment.controls
     )
     return table("controls", columns, rows)
 
 
-def _explanation_lines(one: pb.ControlAssessment, whole: pb.Assessment) -> Iterator[str]:
-    control = one.control
+def _explain_control(result: pb.ControlAssessment, assessment: pb.Assessment) -> Iterator[str]:
+    control = result.control
     yield f"{control.paragraph} {control.title}" + (f" ({control.kind})" if control.kind else "")
     yield control.text
     if control.also:
-        yield f"{whole.other_numbering}: {', '.join(control.also)}"
+        yield f"{assessment.other_numbering}: {', '.join(control.also)}"
     yield f"applies when: {control.applies}"
-    yield f"state: {_status(one.status) if control.checks else _state(one)}"
+    yield f"state: {_format_status(result.status) if control.checks else _format_state(result)}"
     yield from (
         f"{name}: {text}" for name, text in (("yours", control.yours), ("dwd provides", control.offered)) if text
     )
-    for check in (check for check in whole.checks if check.check in control.checks):
-        yield f"check {check.check}: {_status(check.status)}"
+    for check in (check for check in assessment.checks if check.check in control.checks):
+        yield f"check {check.check}: {_format_status(check.status)}"
         yield f"  {check.promise}"
         if check.proof:
             yield f"  self-test at {when(check.tested_unix_ms)}: {check.proof}"
         yield f"  code: {', '.join(check.modules)}"
         yield f"  tests: {', '.join(check.tests)}"
-    yield from (f"evidence {its.name}: `{its.command}`" for its in whole.evidence if its.name in control.evidence)
+    yield from (
+        f"evidence {source.name}: `{source.command}`"
+        for source in assessment.evidence
+        if source.name in control.evidence
+    )
 
 
-def _status(status: pb.ControlStatus) -> str:
+def _format_status(status: pb.ControlStatus) -> str:
     return state_words(status.state, status.since_unix_ms, status.why)
 
 
-def _heading(found: pb.ComplianceReport) -> Iterator[str]:
-    whole = found.assessment
+def _summarize_report(result: pb.ComplianceReport) -> Iterator[str]:
+    whole = result.assessment
     yield whole.standard
-    yield f"from {when(found.period.from_unix_ms)} to {when(found.period.to_unix_ms)}; the scope is {whole.scope}"
-    checked = [one for one in whole.controls if one.control.checks]
+    yield f"from {when(result.period.from_unix_ms)} to {when(result.period.to_unix_ms)}; the scope is {whole.scope}"
+    checked = [entry for entry in whole.controls if entry.control.checks]
     for name, states in (
-        ("at the end", Counter(one.status.state for one in checked)),
-        ("over the period", Counter(one.course.state for one in checked)),
+        ("at the end", Counter(entry.status.state for entry in checked)),
+        ("over the period", Counter(entry.course.state for entry in checked)),
     ):
         counts = (f"{count} {state}" for state, count in states.most_common())
         yield f"{name}: {', '.join((*counts, f'{len(whole.controls) - len(checked)} yours'))}"
-    if found.gaps:
-        length = time_left(sum(gap.to_unix_ms - gap.from_unix_ms for gap in found.gaps) / 1000)
-        gaps = counted(len(found.gaps) + found.gaps_omitted, "gap")
-        yield f"the history has {gaps} totaling {'more than ' * bool(found.gaps_omitted)}{length}"
-    yield found.notice
+    if result.gaps:
+        length = time_left(sum(gap.to_unix_ms - gap.from_unix_ms for gap in result.gaps) / 1000)
+        gaps = counted(len(result.gaps) + result.gaps_omitted, "gap")
+        yield f"the history has {gaps} totaling {'more than ' * bool(result.gaps_omitted)}{length}"
+    yield result.notice
 
 
-def _period_table(whole: pb.Assessment) -> Table:
+def _build_period_table(assessment: pb.Assessment) -> Table:
     columns = (
         "control",
         Column(name="at the end", is_state=True),
@@ -204,20 +219,23 @@ def _period_table(whole: pb.Assessment) -> Table:
         Column(name="title", rank=2),
     )
 
-    def course(one: pb.ControlAssessment) -> tuple[str, ...]:
-        if not one.control.checks:
+    def format_history(result: pb.ControlAssessment) -> tuple[str, ...]:
+        if not result.control.checks:
             return "-", "-", "-"
-        return one.course.state, f"{percent_down(one.course.enforced_share, 2):g}%", str(one.course.violations)
+        return result.course.state, f"{percent_down(result.course.enforced_share, 2):g}%", str(result.course.violations)
 
-    rows = ((one.control.paragraph, _state(one), *course(one), one.control.title) for one in whole.controls)
+    rows = (
+        (result.control.paragraph, _format_state(result), *format_history(result), result.control.title)
+        for result in assessment.controls
+    )
     return table("controls", columns, rows)
 
 
-def _exceptions_table(whole: pb.Assessment) -> Table:
+def _build_exceptions_table(assessment: pb.Assessment) -> Table:
     lapses = sorted(
-        (lapse.period.from_unix_ms, lapse.period.to_unix_ms, one.check, lapse.why)
-        for one in whole.checks
-        for lapse in one.exceptions
+        (lapse.period.from_unix_ms, lapse.period.to_unix_ms, result.check, lapse.why)
+        for result in assessment.checks
+        for lapse in result.exceptions
         if lapse.state == State.VIOLATED
     )
     rows = ((check, when(start), time_left((end - start) / 1000), why) for start, end, check, why in lapses)

@@ -1,4 +1,4 @@
-"""dwctl compliance dispose and certificate: data is deleted for good, and a signed certificate says what is gone."""
+"""dwctl compliance dispose and certificate: permanently delete data, and show the signed certificates."""
 
 from __future__ import annotations
 
@@ -43,21 +43,21 @@ def dispose(
 @certificate_app.command("list", epilog="Example: dwctl compliance certificate list")
 def list_certificates(client: Client, sink: Output) -> None:
     """List certificates of disposal, newest first."""
-    found = client.ask(client.classes.ListDisposals, client.classes_pb.ListDisposalsRequest())
+    reply = client.ask(client.classes.ListDisposals, client.classes_pb.ListDisposalsRequest())
     columns = ("job", "issued", "bucket", Column(name="prefix", rank=1), "class", "versions", "complete")
     rows = [
         (
-            one.job,
-            format_time(one.issued_unix_ms),
-            one.bucket,
-            one.prefix or "-",
-            one.data_class or "all",
-            f"{one.versions:,}",
-            "yes" if one.complete else "no",
+            disposal.job,
+            format_time(disposal.issued_unix_ms),
+            disposal.bucket,
+            disposal.prefix or "-",
+            disposal.data_class or "all",
+            f"{disposal.versions:,}",
+            "yes" if disposal.complete else "no",
         )
-        for one in found.disposals
+        for disposal in reply.disposals
     ]
-    sink.table(table("certificates", columns, rows), as_document(found))
+    sink.table(table("certificates", columns, rows), as_document(reply))
 
 
 @certificate_app.command(epilog="Example: dwctl compliance certificate show j142 --out j142.json")
@@ -71,22 +71,22 @@ def show(
 ) -> None:
     """Show what a disposal verified, and what remains of the data."""
     with admin(context) as client:
-        found = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
+        reply = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
     if out is not None:
         with blaming(out):
-            write_whole(out, found.file)
-    under = f" under {found.prefix!r}" if found.prefix else ""
+            write_whole(out, reply.file)
+    under = f" under {reply.prefix!r}" if reply.prefix else ""
     lines = [
-        f"{found.job}: {found.data_class or 'all'} data in bucket {found.bucket}{under}",
-        f"{counted(found.versions, 'version')} ({format_bytes(found.bytes)}), {format_time(found.issued_unix_ms)}",
-        f"requested by {found.requested_by}: {found.reason}",
+        f"{reply.job}: {reply.data_class or 'all'} data in bucket {reply.bucket}{under}",
+        f"{counted(reply.versions, 'version')} ({format_bytes(reply.bytes)}), {format_time(reply.issued_unix_ms)}",
+        f"requested by {reply.requested_by}: {reply.reason}",
         "none of this data is readable in this region any longer"
-        if found.complete
+        if reply.complete
         else "NOT COMPLETE: see the remaining data below",
         "",
         "verified:",
-        *(f"  {one}" for one in found.proven),
+        *(f"  {line}" for line in reply.proven),
         "remaining:",
-        *(f"  {one}" for one in found.remains),
+        *(f"  {line}" for line in reply.remains),
     ]
-    sink.value(as_document(found), "\n".join(lines))
+    sink.value(as_document(reply), "\n".join(lines))

@@ -1,4 +1,4 @@
-"""dwctl compliance evidence and verify: the package that an assessor gets, and its verification without a cluster."""
+"""dwctl compliance evidence and verify: export an evidence package, and verify one offline."""
 
 from __future__ import annotations
 
@@ -65,18 +65,18 @@ def verify(
     with blaming(file), file.open("rb") as stream:
         is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
         stream.seek(0)
-        document, lines = _package(stream, public) if is_package else _report(stream, public)
+        document, lines = _verify_package(stream, public) if is_package else _verify_report(stream, public)
     sink.value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by the specified key", *lines]))
 
 
-def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
+def _verify_package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     from dwd.base.formats import evidence_packages
     from dwd.base.formats.audit import verifier
     from dwd.base.signatures import is_signed
 
     details: list[str] = []
 
-    def trail(chunks: Iterator[bytes]) -> None:
+    def verify_audit_log(chunks: Iterator[bytes]) -> None:
         try:
             details.extend(verifier.verify(chunks, key).lines())
         except verifier.Broken as broken:
@@ -84,7 +84,7 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
                 "evidence.trail", f"the audit log is corrupt: {broken}", hint="do not rely on this package"
             ) from None
 
-    manifest = evidence_packages.verify(stream, partial(is_signed, key), trail)
+    manifest = evidence_packages.verify(stream, partial(is_signed, key), verify_audit_log)
     origin, times, count = manifest["origin"], manifest["period"], len(manifest["members"])
     lines = [
         f"{counted(count, 'file')} from {when(times['from_unix_ms'])} to {when(times['to_unix_ms'])}",
@@ -94,7 +94,7 @@ def _package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     return {"origin": origin, "period": times, "members": count}, lines
 
 
-def _report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
+def _verify_report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     from dwd.base.signatures import is_signed
 
     content = stream.read(REPORT_BYTES_MAX)

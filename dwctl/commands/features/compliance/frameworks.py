@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 TEST_SECONDS = 900.0
-_BADNESS = {state.value: rank for rank, state in enumerate(State)}
+_SEVERITY_RANKS = {state.value: rank for rank, state in enumerate(State)}
 FrameworkArgument = Annotated[Framework, typer.Argument(help="The framework.")]
 AnyFramework = Annotated[Framework | None, typer.Argument(help="Only this framework.")]
 ScopeOption = Annotated[str, typer.Option("--bucket", help="Only for this bucket; default: the whole cluster.")]
@@ -50,11 +50,11 @@ def enable(
     request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
     plan = client.ask(client.compliance.PlanFramework, request)
     if dry_run:
-        sink.value(as_document(plan), "\n".join((*_plan_lines(plan), "dry run: nothing was changed")))
+        sink.value(as_document(plan), "\n".join((*_describe_plan(plan), "dry run: nothing was changed")))
         return
     agree_to(plan, sink, yes=yes)
-    found = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
-    _show(sink, found, f"{plan.title} is enabled")
+    reply = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
+    _show(sink, reply, f"{plan.title} is enabled")
 
 
 @app.command(epilog='Example: dwctl compliance disable hipaa --bucket phi --reason "holds test data only"')
@@ -70,8 +70,8 @@ def disable(
     with admin(context) as client:
         confirm(f"Stop enforcing {framework.label} for {bucket or 'the cluster'}?", yes=yes)
         request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
-        done = client.change(client.compliance.DisableFramework, request)
-    sink.value(as_document(done), f"{done.title} is disabled")
+        reply = client.change(client.compliance.DisableFramework, request)
+    sink.value(as_document(reply), f"{reply.title} is disabled")
 
 
 @app.command(epilog="Example: dwctl compliance status; dwctl compliance status hipaa --bucket phi --proofs")
@@ -80,8 +80,8 @@ def status(
 ) -> None:
     """Show which checks are violated, not assessed or enforced, and since when."""
     request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
-    found = client.ask(client.compliance.GetComplianceStatus, request)
-    _show(sink, found, proofs=proofs)
+    reply = client.ask(client.compliance.GetComplianceStatus, request)
+    _show(sink, reply, proofs=proofs)
 
 
 @app.command("test", epilog="Example: dwctl compliance test hipaa")
@@ -95,9 +95,9 @@ def run_tests(
     """Run the self-tests now. Each test attempts something that a check forbids. Exits 1 if a check is violated."""
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
-        found = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
-    _show(sink, found, proofs=proofs)
-    if violated := sum(one.state == State.VIOLATED for one in found.checks):
+        reply = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
+    _show(sink, reply, proofs=proofs)
+    if violated := sum(check.state == State.VIOLATED for check in reply.checks):
         raise DwError(
             "compliance.violated",
             f"{counted(violated, 'check')} violated",
@@ -108,51 +108,56 @@ def run_tests(
 @app.command("sign-in", epilog="Example: dwctl compliance sign-in")
 def sign_in(client: Client, sink: Output) -> None:
     """Start a new session after an idle timeout."""
-    done = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
-    text = f"{done.who} is signed in; the session expires after {format_period(done.idle_seconds)} of inactivity"
-    sink.value(as_document(done), text)
+    reply = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
+    text = f"{reply.who} is signed in; the session expires after {format_period(reply.idle_seconds)} of inactivity"
+    sink.value(as_document(reply), text)
 
 
 def agree_to(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:
-    """Shows what will be refused and asks, unless the framework is enabled already."""
+    """Shows what the framework will deny and asks for confirmation, unless it is already enabled."""
     if not plan.enabled:
-        sink.note("\n".join(_plan_lines(plan)))
+        sink.note("\n".join(_describe_plan(plan)))
         confirm(f"Enable {plan.title}?", yes=yes)
 
 
-def _plan_lines(plan: pb.FrameworkPlan) -> Iterator[str]:
+def _describe_plan(plan: pb.FrameworkPlan) -> Iterator[str]:
     yield f"{plan.title}{' (already enabled)' if plan.enabled else ''}:"
-    yield from (f"  {one.check}: {one.promise}" for one in plan.refuses)
+    yield from (f"  {rule.check}: {rule.promise}" for rule in plan.refuses)
     for heading, lines in (("Also sets:", plan.sets), ("Currently missing:", plan.missing)):
         if lines:
             yield from (heading, *(f"  {line}" for line in lines))
 
 
-def _show(sink: Output, found: pb.ComplianceStatus, *first: str, proofs: bool = False) -> None:
-    """The worst checks come first. Reasons and proofs stand below the table, because they are too long for a cell."""
-    checks = sorted(found.checks, key=lambda one: _BADNESS.get(one.state, 0), reverse=True)
-    sink.table(_table(checks), as_document(found))
-    several = len({(one.framework, one.bucket) for one in checks}) > 1
-    for one in checks:
-        name = f"{one.check} ({one.framework}, {one.bucket or 'all buckets'})" if several else one.check
-        if one.state in {State.VIOLATED, State.NOT_ASSESSED}:
-            since = f" since {when(one.since_unix_ms)}" if one.state == State.VIOLATED else ""
-            sink.note(f"{name} is {one.state}{since}: {one.why}" + (f"\n  next: {one.hint}" if one.hint else ""))
-        elif proofs and one.proof:
-            sink.note(f"{name} was tested at {when(one.tested_unix_ms)}: {one.proof}")
-    counts = Counter(one.state for one in checks)
+def _show(sink: Output, reply: pb.ComplianceStatus, *first: str, proofs: bool = False) -> None:
+    """Prints the checks, worst first. Reasons and proofs follow the table, because they are too long for a cell."""
+    checks = sorted(reply.checks, key=lambda result: _SEVERITY_RANKS.get(result.state, 0), reverse=True)
+    sink.table(_build_table(checks), as_document(reply))
+    several = len({(result.framework, result.bucket) for result in checks}) > 1
+    for result in checks:
+        name = f"{result.check} ({result.framework}, {result.bucket or 'all buckets'})" if several else result.check
+        if result.state in {State.VIOLATED, State.NOT_ASSESSED}:
+            since = f" since {when(result.since_unix_ms)}" if result.state == State.VIOLATED else ""
+            sink.note(
+                f"{name} is {result.state}{since}: {result.why}" + (f"\n  next: {result.hint}" if result.hint else "")
+            )
+        elif proofs and result.proof:
+            sink.note(f"{name} was tested at {when(result.tested_unix_ms)}: {result.proof}")
+    counts = Counter(result.state for result in checks)
     summary = ", ".join(f"{count} {state}" for state, count in counts.items())
     sink.note(": ".join((*first, summary or "no framework is enabled; see `dwctl compliance enable --help`")))
 
 
-def _table(checks: list[pb.CheckStanding]) -> Table:
-    """A narrow terminal first loses a column that is the same in every row."""
+def _build_table(checks: list[pb.CheckStanding]) -> Table:
+    """Builds the table of checks. A narrow terminal first drops columns that are the same in every row."""
     columns = (
         "check",
         Column(name="state", is_state=True),
         Column(name="since", rank=1),
-        Column(name="bucket", rank=0 if len({one.bucket for one in checks}) > 1 else 2),
-        Column(name="framework", rank=0 if len({one.framework for one in checks}) > 1 else 3),
+        Column(name="bucket", rank=0 if len({result.bucket for result in checks}) > 1 else 2),
+        Column(name="framework", rank=0 if len({result.framework for result in checks}) > 1 else 3),
     )
-    rows = ((one.check, one.state, when(one.since_unix_ms), one.bucket or "(all)", one.framework) for one in checks)
+    rows = (
+        (result.check, result.state, when(result.since_unix_ms), result.bucket or "(all)", result.framework)
+        for result in checks
+    )
     return table("checks", columns, rows)
