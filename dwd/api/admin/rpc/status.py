@@ -72,8 +72,7 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
     disk = context.host.disk()
     reply.node.sync_seconds = disk.sync_seconds or 0.0
     reply.node.disk_slow = disk.slow
-    full = context.host.full()
-    if full is not None:
+    if (full := context.host.full()) is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
     for add in await NODE_STATUS.in_use(context):
         add(context, reply)
