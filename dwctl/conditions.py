@@ -1,6 +1,6 @@
-"""The conditions that `dwctl wait` knows: how they are written, and how the cluster is asked about them.
+"""Parses and checks the conditions of `dwctl wait`.
 
-Invariant: what is not known does not hold.
+Invariant: a condition whose state is unknown counts as unmet.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.base.units import counted, first_few, format_duration
 
 @frozen
 class Seen:
-    """Whether a condition holds, and what was found, in a few words."""
+    """The result of checking a condition: whether it holds, and a short description of the observed state."""
 
     holds: bool
     found: str
@@ -32,13 +32,13 @@ Look = Callable[["Client"], Seen]
 
 
 def parse_condition(text: str) -> Look:
-    """Returns what looks at the condition once. Raises InvalidArgument."""
-    for form, look in _FORMS.items():
+    """Returns a function that checks the condition once. Raises InvalidArgument."""
+    for form, check in _FORMS.items():
         pattern = re.sub(r"=(.+)", r"=(\1)", form).replace("NAME", "([^=<]+)").replace("TIME", "(.+)")
         if match := re.fullmatch(pattern, text, re.IGNORECASE):
             *names, last = match.groups()
             with suppress(InvalidArgument):
-                return _bound(look, (*names, plain_duration(last) if "TIME" in form else last.lower()))
+                return _bind_arguments(check, (*names, plain_duration(last) if "TIME" in form else last.lower()))
     raise InvalidArgument(
         "dwctl.condition", f"invalid condition: {text[:80]!r}", hint=f"use one of: {'  '.join(FORMS)}"
     )
@@ -50,45 +50,47 @@ def wait_until(
     deadline: float,
     note: Callable[[str], None],
 ) -> dict[str, str]:
-    """Waits until all conditions hold together, and returns what each found. `note` is told what is missing.
+    """Waits until all conditions hold at once, and returns their observed states. Reports unmet conditions to `note`.
 
     At the deadline it raises WaitTimeout, or the last error if no node responds.
     """
-    polls = live_view.follow(connect, lambda client: {text: look(client) for text, look in looks.items()}, patient=True)
+    polls = live_view.follow(
+        connect, lambda client: {text: check(client) for text, check in looks.items()}, patient=True
+    )
     last_note = ""
     while True:
-        seen = next(polls)
-        if isinstance(seen, DwError):
-            error = seen
-        elif unmet := "; ".join(f"{text} ({result.found})" for text, result in seen.items() if not result.holds):
+        results = next(polls)
+        if isinstance(results, DwError):
+            error = results
+        elif unmet := "; ".join(f"{text} ({result.found})" for text, result in results.items() if not result.holds):
             error = WaitTimeout("dwctl.not_yet", f"still waiting for {unmet}", hint="see `dwctl why cluster`")
         else:
-            return {text: result.found for text, result in seen.items()}
+            return {text: result.found for text, result in results.items()}
         if time.monotonic() >= deadline:
             raise error
         if error.message != last_note:
             last_note = error.message
-            note(f"still waiting: {last_note}" if error is seen else last_note)
+            note(f"still waiting: {last_note}" if error is results else last_note)
 
 
-def _bound(look: Callable[..., Seen], words: tuple[str, ...]) -> Look:
-    return lambda client: look(client, *words)
+def _bind_arguments(check: Callable[..., Seen], arguments: tuple[str, ...]) -> Look:
+    return lambda client: check(client, *arguments)
 
 
-def _cluster(client: Client, wanted: str) -> Seen:
+def _check_cluster(client: Client, wanted: str) -> Seen:
     status = cluster_status(client)
     holds = status.health == "healthy" or (wanted, status.health) == ("serving", "degraded")
     return Seen(holds=holds, found=": ".join((status.health, *status.reasons[:1])))
 
 
-def _node(client: Client, name: str, wanted: str) -> Seen:
-    node = next((one for one in cluster_status(client).nodes if name in {one.name, one.id}), None)
+def _check_node(client: Client, name: str, wanted: str) -> Seen:
+    node = next((info for info in cluster_status(client).nodes if name in {info.name, info.id}), None)
     if node is None:  # it may be about to join
         return Seen(holds=False, found="node not found")
     return Seen(holds=wanted in {node.state, node.standing}, found=f"{node.state}, {node.standing}")
 
 
-def _layout(client: Client, _ready: str) -> Seen:
+def _check_layout(client: Client, _ready: str) -> Seen:
     status = cluster_status(client)
     # A new node is up a moment before it has registered its devices.
     with_devices = {device.node for device in status.devices}
@@ -102,18 +104,20 @@ def _layout(client: Client, _ready: str) -> Seen:
     return Seen(holds=not waiting, found=f"{counted(waiting, 'device')} waiting{advice}")
 
 
-def _heal(client: Client, _done: str) -> Seen:
+def _check_heal(client: Client, _done: str) -> Seen:
     status = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
     if status.unknown_shards or status.uncounted_shards:
         return Seen(holds=False, found="some shards have not been counted yet")
-    left = max(status.degraded + status.stranded, status.parked_count, sum(one.blocks for one in status.classes))
-    left = max(left, status.stored.underprotected_blocks)
-    if status.stored.recounting and not left:
+    remaining = max(
+        status.degraded + status.stranded, status.parked_count, sum(group.blocks for group in status.classes)
+    )
+    remaining = max(remaining, status.stored.underprotected_blocks)
+    if status.stored.recounting and not remaining:
         return Seen(holds=False, found="blocks are being counted again")
-    return Seen(holds=not left, found=f"{counted(left, 'block')} remaining")
+    return Seen(holds=not remaining, found=f"{counted(remaining, 'block')} remaining")
 
 
-def _job(client: Client, name: str, wanted: str) -> Seen:
+def _check_job(client: Client, name: str, wanted: str) -> Seen:
     job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=name))
     if job.over and wanted not in {"ended", job.state}:
         raise DwError(
@@ -122,15 +126,15 @@ def _job(client: Client, name: str, wanted: str) -> Seen:
     return Seen(holds=job.over, found=job.state)
 
 
-def _region(client: Client, name: str, wanted: str) -> Seen:
+def _check_region(client: Client, name: str, wanted: str) -> Seen:
     regions = client.ask(client.failovers.ShowRegionHealth, client.failover_pb.ShowRegionHealthRequest()).regions
-    region = next((one for one in regions if one.name == name), None)
+    region = next((info for info in regions if info.name == name), None)
     if region is None:
         raise NotFound("dwctl.no_such_region", f"region {name} not found", hint="see `dwctl region list`")
     return Seen(holds=wanted in {region.health, region.state}, found=f"{region.health}, {region.state}")
 
 
-def _lag(client: Client, limit: str) -> Seen:
+def _check_lag(client: Client, limit: str) -> Seen:
     links = client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest()).links
     if not links:
         return Seen(holds=False, found="this region does not replicate to any other region")
@@ -139,7 +143,7 @@ def _lag(client: Client, limit: str) -> Seen:
     return Seen(holds=holds, found=f"{worst.region} is {format_duration(worst.lag.seconds)} behind")
 
 
-def _rpo(client: Client, name: str, limit: str) -> Seen:
+def _check_rpo(client: Client, name: str, limit: str) -> Seen:
     request = client.backups_pb.ListBackupPoliciesRequest(name=name)
     (policy,) = client.ask(client.backups.ListBackupPolicies, request).policies
     if not policy.HasField("rpo_seconds"):
@@ -147,25 +151,25 @@ def _rpo(client: Client, name: str, limit: str) -> Seen:
     return Seen(holds=policy.rpo_seconds < parse_duration(limit), found=format_duration(policy.rpo_seconds))
 
 
-def _upgrade(client: Client, wanted: str) -> Seen:
+def _check_upgrade(client: Client, wanted: str) -> Seen:
     status = upgrade_status(client)
     phase = status.upgrade.phase.replace(" ", "-")
     # The last node of a rollback may switch after the record says that it is over.
-    late = phase == "rolled-back" and any(one.release in {"", status.upgrade.target} for one in status.nodes)
+    late = phase == "rolled-back" and any(node.release in {"", status.upgrade.target} for node in status.nodes)
     # A job that was just started has yet to change the record, which still tells how the job before it ended.
     outdated = status.HasField("job") and status.job.job != status.upgrade.job
     return Seen(holds=phase == wanted and not late and not outdated, found=status.summary)
 
 
 _FORMS: dict[str, Callable[..., Seen]] = {
-    "cluster=healthy|serving": _cluster,
-    "node/NAME=up|down|drained": _node,
-    "layout=ready": _layout,
-    "heal=done": _heal,
-    "job/NAME=done|ended": _job,
-    "region/NAME=healthy|unhealthy|active|fenced": _region,
-    "upgrade=canary|rolling|stopped|upgraded|finalized|rolled-back": _upgrade,
-    "lag<TIME": _lag,
-    "rpo/NAME<TIME": _rpo,
+    "cluster=healthy|serving": _check_cluster,
+    "node/NAME=up|down|drained": _check_node,
+    "layout=ready": _check_layout,
+    "heal=done": _check_heal,
+    "job/NAME=done|ended": _check_job,
+    "region/NAME=healthy|unhealthy|active|fenced": _check_region,
+    "upgrade=canary|rolling|stopped|upgraded|finalized|rolled-back": _check_upgrade,
+    "lag<TIME": _check_lag,
+    "rpo/NAME<TIME": _check_rpo,
 }
 FORMS = tuple(_FORMS)

@@ -1,4 +1,4 @@
-"""Posts the forms of the device flow to a node's console."""
+"""Sends device-flow sign-in requests to a node's web console."""
 
 from __future__ import annotations
 
@@ -44,6 +44,6 @@ def post(origin: str, tls: ssl.SSLContext, form: Mapping[str, str]) -> Mapping[s
         raise Unavailable("login.unreachable", f"no console responded at {origin}: {error}", hint=hint) from None
     if isinstance(answer, dict) and response.status == HTTPStatus.OK:
         return answer
-    told = answer if isinstance(answer, dict) else {}
+    details = answer if isinstance(answer, dict) else {}
     kind: type[DwError] = Unavailable if response.status in {429, 503} else Unauthenticated
-    raise kind(str(told.get("code", "login.refused")), str(told.get("message", f"status {response.status}")))
+    raise kind(str(details.get("code", "login.refused")), str(details.get("message", f"status {response.status}")))

@@ -76,10 +76,10 @@ def show(client: Client, sink: Output) -> None:
         return
     print_line("")
     sink.table(_build_certificate_table(status), document)
-    for authority in status.authorities:
-        if authority.state == "old":
+    for ca in status.authorities:
+        if ca.state == "old":
             sink.note(
-                f"once no certificate issued by {authority.name} is in use, run: dwctl cluster authority drop {authority.name}"
+                f"once no certificate issued by {ca.name} is in use, run: dwctl cluster authority drop {ca.name}"
             )
 
 

@@ -85,7 +85,7 @@ def minio(
     """Move a MinIO server here, and mirror it until --finish. Run the command again to resume it."""
     if options.again and not options.finish:
         raise InvalidArgument("migrate.again", "`--again` requires `--finish`")
-    export, chosen = read_iam(iam), _chosen(read_buckets(buckets), options.bucket)
+    export, chosen = read_iam(iam), _select_buckets(read_buckets(buckets), options.bucket)
     source = find_source(client, remote, options.moved_from or ())
     plan, transfers = Plan(client), Transfers(client, sink, source, rate=options.rate, force=options.force)
     at_source = transfers.at_source()
@@ -97,24 +97,24 @@ def minio(
         planner.plan(name, chosen[name])
     transfers.results |= dict.fromkeys(sorted(earlier), "finished earlier, and not compared again")
     gone = transfers.mirrored() - chosen.keys() - at_source - finished
-    plan.notes += [f"bucket {one} is finished, and is left alone unless you pass --again" for one in sorted(earlier)]
-    plan.notes += [f"bucket {one} is no longer in MinIO; any copy of it stays here" for one in sorted(gone)]
+    plan.notes += [f"bucket {name} is finished, and is left alone unless you pass --again" for name in sorted(earlier)]
+    plan.notes += [f"bucket {name} is no longer in MinIO; any copy of it stays here" for name in sorted(gone)]
     if unlisted := sorted(chosen.keys() - at_source - earlier):
-        then = "check its address and key, or export again"
-        plan.omissions.append(f"the buckets {first_few(unlisted)}, which {remote} does not list; {then}")
+        next_step = "check its address and key, or export again"
+        plan.omissions.append(f"the buckets {first_few(unlisted)}, which {remote} does not list; {next_step}")
     plan.notes += [UNLISTED] if due else []
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
         plan.omissions.append(f"the buckets {first_few(missing)}, which are not in the export; export again")
-    then = "verify them, and end the mirrors" if options.finish else "and mirror them"
-    lines = [*plan.lines(), f"copy all versions in {counted(len(due), 'bucket')} from {remote}, {then}"]
-    told = {
+    next_step = "verify them, and end the mirrors" if options.finish else "and mirror them"
+    lines = [*plan.lines(), f"copy all versions in {counted(len(due), 'bucket')} from {remote}, {next_step}"]
+    summary = {
         "additions": plan.additions(),
         "notes": plan.notes,
         "omissions": plan.omissions,
         "conflicts": plan.conflicts,
     }
     if options.dry_run or current().dry_run:
-        sink.value({**told, "buckets": {}}, "\n".join(lines))
+        sink.value({**summary, "buckets": {}}, "\n".join(lines))
         sink.note("dry run: nothing was changed")
         return
     for line in lines:
@@ -125,13 +125,15 @@ def minio(
         step()
     advice = _finish(plan, transfers, due, at_source, finished) if options.finish else _copy(transfers, due)
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
-    sink.value({**told, "buckets": transfers.results}, "\n".join([*results, advice]))
+    sink.value({**summary, "buckets": transfers.results}, "\n".join([*results, advice]))
 
 
-def _chosen(found: Mapping[str, Mapping[str, str]], wanted: list[str] | None) -> dict[str, Mapping[str, str]]:
-    if missing := sorted(set(wanted or ()) - found.keys()):
+def _select_buckets(
+    exported: Mapping[str, Mapping[str, str]], wanted: list[str] | None
+) -> dict[str, Mapping[str, str]]:
+    if missing := sorted(set(wanted or ()) - exported.keys()):
         raise NotFound("migrate.bucket", f"the export has no bucket {first_few(missing)}", hint="check --bucket")
-    return {name: files for name, files in found.items() if not wanted or name in wanted}
+    return {name: files for name, files in exported.items() if not wanted or name in wanted}
 
 
 def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
@@ -144,23 +146,23 @@ def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
 
 def _copy(transfers: Transfers, buckets: list[str]) -> str:
     unmirrored = transfers.copy(buckets, MIRROR_SECONDS)
-    _require_whole(transfers)
-    room = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {first_few(unmirrored)}\n"
-    return f"{room if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
+    _require_complete(transfers)
+    limit_note = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {first_few(unmirrored)}\n"
+    return f"{limit_note if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
 
 
 def _finish(plan: Plan, transfers: Transfers, buckets: list[str], at_source: set[str], finished: set[str]) -> str:
     for bucket in transfers.finish(buckets, transfers.mirrored() - at_source, finished):
         for step in (step for name, step in plan.final_steps if name == bucket):
             step()
-    _require_whole(transfers)
+    _require_complete(transfers)
     left = sorted(at_source - finished - transfers.results.keys())
     done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
     rest = f"; not yet: {first_few(left)}" if left else ""
     return f"{done}{rest}\nwarning: {UNLISTED}\nnext: give their applications the address of this cluster"
 
 
-def _require_whole(transfers: Transfers) -> None:
+def _require_complete(transfers: Transfers) -> None:
     if failures := [f"{bucket}: {why}" for bucket, why in transfers.failures.items()]:
         message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {first_few(failures)}"
         raise DwError(

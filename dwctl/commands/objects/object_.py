@@ -60,9 +60,10 @@ def put(
                     yield client.pb.PutObjectRequest(chunk=chunk)
                     progress.advance(task, len(chunk))
 
-        made = client.change(client.stub.PutObject, parts(), seconds=None)
+        stored = client.change(client.stub.PutObject, parts(), seconds=None)
     sink.value(
-        as_document(made), f"stored {made.bucket}/{visible(made.key)}: {format_bytes(made.size)}, etag {made.etag}"
+        as_document(stored),
+        f"stored {stored.bucket}/{visible(stored.key)}: {format_bytes(stored.size)}, etag {stored.etag}",
     )
 
 
@@ -80,9 +81,9 @@ def get(
 
 
 def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, file: str, sink: Output) -> None:
-    """Writes an object that arrives to a file, or for - to standard output. Raises Corrupt."""
+    """Streams an object to a file, or to standard output if `file` is "-". Raises Corrupt."""
     if file == "-":
-        print_bytes(_received(parts, bucket, key, None))
+        print_bytes(_receive_chunks(parts, bucket, key, None))
         return
     if (target := Path(file)).is_dir():
         raise InvalidArgument("dwctl.file", f"{target} is a directory", hint="specify a file name")
@@ -90,7 +91,7 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
     try:
         with partial.open("wb") as stream, sink.progress() as progress:
             task = progress.add_task(f"get {visible(key)}", total=None)
-            for chunk in _received(parts, bucket, key, lambda size: progress.update(task, total=size)):
+            for chunk in _receive_chunks(parts, bucket, key, lambda size: progress.update(task, total=size)):
                 stream.write(chunk)
                 progress.advance(task, len(chunk))
         size = partial.stat().st_size
@@ -100,7 +101,9 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
     sink.value({"bucket": bucket, "key": key, "file": file, "size": size}, f"wrote {file}: {format_bytes(size)}")
 
 
-def _received(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, on_size: object) -> Iterator[bytes]:
+def _receive_chunks(
+    parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, on_size: object
+) -> Iterator[bytes]:
     """Chunks of the object. Raises Corrupt when length or (single-part) MD5 is not what the head said."""
     expected: admin_pb2.Object | None = None
     received, digest = 0, hashlib.md5(usedforsecurity=False)
@@ -113,8 +116,8 @@ def _received(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, 
             received += len(part.chunk)
             digest.update(part.chunk)
             yield part.chunk
-    plain = expected is not None and "-" not in expected.etag
-    if expected is None or received != expected.size or (plain and digest.hexdigest() != expected.etag):
+    single_part = expected is not None and "-" not in expected.etag
+    if expected is None or received != expected.size or (single_part and digest.hexdigest() != expected.etag):
         raise Corrupt(
             "dwctl.transfer_damaged",
             f"the download of {bucket}/{visible(key)} is incomplete or corrupt",
@@ -166,18 +169,18 @@ def list_(
 @app.command(epilog="Example: dwctl object stat photos cat.jpg")
 def stat(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument) -> None:
     """Show an object's metadata."""
-    found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
+    info = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
     rows = [
-        ("bucket", found.bucket),
-        ("key", found.key),
-        ("size", f"{format_bytes(found.size)} ({found.size})"),
-        ("etag", found.etag),
-        ("modified", when(found.modified_unix_ms)),
-        ("content type", found.content_type),
-        ("checksum", found.checksum or "-"),
-        *((f"meta {name}", value) for name, value in sorted(found.metadata.items())),
+        ("bucket", info.bucket),
+        ("key", info.key),
+        ("size", f"{format_bytes(info.size)} ({info.size})"),
+        ("etag", info.etag),
+        ("modified", when(info.modified_unix_ms)),
+        ("content type", info.content_type),
+        ("checksum", info.checksum or "-"),
+        *((f"meta {name}", value) for name, value in sorted(info.metadata.items())),
     ]
-    sink.table(table("object", ("fact", "value"), rows), as_document(found))
+    sink.table(table("object", ("fact", "value"), rows), as_document(info))
 
 
 @app.command(epilog="Example: dwctl object locate photos cat.jpg")
@@ -193,11 +196,11 @@ def locate(
 ) -> None:
     """Show which nodes store an object's fragments, block by block."""
     request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
-    found = client.ask(client.placement.LocateObject, request)
-    if found.inline:
+    location = client.ask(client.placement.LocateObject, request)
+    if location.inline:
         sink.value(
-            as_document(found),
-            f"{bucket}/{visible(key)} has no blocks: its data is stored inline in shard {found.shard}",
+            as_document(location),
+            f"{bucket}/{visible(key)} has no blocks: its data is stored inline in shard {location.shard}",
         )
         return
     columns = (
@@ -208,16 +211,16 @@ def locate(
         "fragments",
     )
     rows = [
-        (str(one.offset), one.block, one.profile, one.state, " ".join(map(_fragment, one.fragments)))
-        for one in found.blocks
+        (str(block.offset), block.block, block.profile, block.state, " ".join(map(_format_fragment, block.fragments)))
+        for block in location.blocks
     ]
-    sink.table(table("blocks", columns, rows), as_document(found))
-    if found.next_offset:
-        sink.note(f"to see more blocks, pass --offset {found.next_offset}")
+    sink.table(table("blocks", columns, rows), as_document(location))
+    if location.next_offset:
+        sink.note(f"to see more blocks, pass --offset {location.next_offset}")
 
 
-def _fragment(found: placement_pb2.FragmentPlacement) -> str:
-    return (found.node or "-") + ("" if found.state == "up" else f"({found.state})")
+def _format_fragment(fragment: placement_pb2.FragmentPlacement) -> str:
+    return (fragment.node or "-") + ("" if fragment.state == "up" else f"({fragment.state})")
 
 
 @app.command(epilog="Example: dwctl object neighbours photos cat.jpg")
@@ -230,18 +233,18 @@ def neighbours(
 ) -> None:
     """Show which small objects share a block with this one."""
     request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
-    found = client.ask(client.stub.ListNeighbours, request)
-    if not found.block:
+    reply = client.ask(client.stub.ListNeighbours, request)
+    if not reply.block:
         sink.value(
-            as_document(found),
+            as_document(reply),
             f"{block} is not a shared block" if block else f"{bucket}/{visible(key)} does not share a block",
         )
         return
     columns = (Column(name="start", is_number=True), Column(name="stored", is_number=True), "key")
-    rows = [(str(one.start), format_bytes(one.length), one.key) for one in found.neighbours]
-    sink.table(table("neighbours", columns, rows), as_document(found))
-    alive = f"{format_bytes(found.live_bytes)} of {format_bytes(found.length)} in use"
-    sink.note(f"block {found.block}, {found.profile}: {alive}")
+    rows = [(str(member.start), format_bytes(member.length), member.key) for member in reply.neighbours]
+    sink.table(table("neighbours", columns, rows), as_document(reply))
+    usage = f"{format_bytes(reply.live_bytes)} of {format_bytes(reply.length)} in use"
+    sink.note(f"block {reply.block}, {reply.profile}: {usage}")
 
 
 @app.command(epilog="Example: dwctl object delete photos cat.jpg; dwctl object delete photos --prefix 2019/ --dry-run")
@@ -278,8 +281,8 @@ def delete(
         return
     if flags.dry_run:
         with admin(context) as client:
-            found = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
-        sink.value(as_document(found), f"would delete {bucket}/{visible(key)}: {format_bytes(found.size)}")
+            info = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
+        sink.value(as_document(info), f"would delete {bucket}/{visible(key)}: {format_bytes(info.size)}")
         return
     confirm(f"Delete {bucket}/{visible(key)}?", yes=flags.yes, name=key, scripts_pass=True)
     with admin(context) as client:

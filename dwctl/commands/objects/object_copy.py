@@ -1,4 +1,4 @@
-"""dwctl object cp: files into a bucket, objects into a directory, or objects into another bucket."""
+"""dwctl object cp: uploads files, downloads objects, or copies objects between buckets."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class CopySpec:
     recursive: bool
     dry_run: bool
     into_directory: bool
-    """One object that is downloaded keeps its own name, below `local`."""
+    """Whether a single downloaded object is saved under its own name inside the directory `local`."""
 
 
 def cp(
@@ -59,15 +59,20 @@ def cp(
     Files that differ are replaced, and nothing is deleted. Symbolic links are skipped. A copy between two buckets runs
     as a job.
     """
-    there, here = _place(source, recursive=recursive), _place(target, recursive=recursive)
-    if there is not None and here is not None:
+    source_location, target_location = (
+        _parse_location(source, recursive=recursive),
+        _parse_location(target, recursive=recursive),
+    )
+    if source_location is not None and target_location is not None:
         if not recursive:
             raise InvalidArgument("dwctl.cp_recursive", "a copy between buckets must be recursive", hint="pass -r")
-        arguments = {"from": "/".join(there), "to": "/".join(here)} | ({"rate": rate} if rate else {})
+        arguments = {"from": "/".join(source_location), "to": "/".join(target_location)} | (
+            {"rate": rate} if rate else {}
+        )
         with admin(context) as client:
             run_job(client, sink, "bucket.copy", arguments, flags)
         return
-    place = there or here
+    place = source_location or target_location
     if place is None:
         raise InvalidArgument(
             "dwctl.cp_no_bucket",
@@ -80,7 +85,7 @@ def cp(
             "--rate and --no-wait only apply to copies between buckets, which run in the cluster",
             hint="omit the option; to reduce load, pass --parallel 1",
         )
-    upward = there is None
+    upward = source_location is None
     local = Path(source if upward else target)
     spec = CopySpec(
         local=local,
@@ -95,7 +100,7 @@ def cp(
         _copy(client, spec, parallel, sink)
 
 
-def _place(text: str, *, recursive: bool) -> tuple[str, str] | None:
+def _parse_location(text: str, *, recursive: bool) -> tuple[str, str] | None:
     """Returns bucket and key, or None for a path of this machine. A prefix ends in a slash, as a directory would."""
     if text.startswith("s3://"):
         raise InvalidArgument(
@@ -126,7 +131,7 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
             tally = CopyProgress(
                 lambda size, files: progress.update(task, advance=size, description=counted(files, "file", commas=True))
             )
-            direction = _upload(spec, nodes, tally) if spec.upward else _download(spec, nodes, tally)
+            direction = _prepare_upload(spec, nodes, tally) if spec.upward else _prepare_download(spec, nodes, tally)
             set_total = None if progress.disable else lambda total: progress.update(task, total=total)
             run(direction, nodes, tally, parallel=parallel, counted=set_total)
     except KeyboardInterrupt:
@@ -137,7 +142,7 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
         raise tally.incomplete()
 
 
-def _upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
+def _prepare_upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
     from dwctl.copying.bucket import Bucket
     from dwctl.copying.tree import Entry, Tree
     from dwctl.copying.upload import Upload
@@ -154,7 +159,7 @@ def _upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
     return Upload(tree=Tree(root), bucket=Bucket(nodes, spec.bucket, key), tally=tally, dry_run=spec.dry_run, only=only)
 
 
-def _download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
+def _prepare_download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
     from dwctl.copying.bucket import Bucket
     from dwctl.copying.download import Download
     from dwctl.copying.run import Item

@@ -38,11 +38,11 @@ def versions(
     request = client.browsing_pb.ListObjectVersionsRequest(
         bucket=bucket, prefix=key, exact=True, after_key=after and key, after_version=after, limit=LIST_PAGE_MAX
     )
-    found = client.ask(client.browsing.ListObjectVersions, request)
+    page = client.ask(client.browsing.ListObjectVersions, request)
     columns = ("version", "modified", Column(name="size", is_number=True), Column(name="etag", rank=1))
-    sink.table(table("versions", columns, map(_row, found.versions)), as_document(found))
-    if found.next_key:
-        sink.note(f"to see older versions, pass --after {found.next_version}")
+    sink.table(table("versions", columns, map(_format_version_row, page.versions)), as_document(page))
+    if page.next_key:
+        sink.note(f"to see older versions, pass --after {page.next_version}")
 
 
 @app.command(epilog="Example: dwctl object restore photos cat.jpg 019b7a3c52f10000")
@@ -57,8 +57,8 @@ def restore(
     """Restore an earlier version by copying it as the latest version. This also restores a deleted object."""
     confirm(f"{NOT_COPIED} Restore version {version} of {bucket}/{visible(key)} as the latest version?", yes=yes)
     request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
-    made = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
-    sink.value(as_document(made), f"restored {bucket}/{visible(key)} as version {made.version or 'null'}")
+    restored = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
+    sink.value(as_document(restored), f"restored {bucket}/{visible(key)} as version {restored.version or 'null'}")
     if yes:
         sink.note(NOT_COPIED)
 
@@ -96,10 +96,15 @@ def unshare(
     ],
 ) -> None:
     """Revoke a shared link. The access key that signed it keeps working."""
-    found = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
-    others = f"; run this in {', '.join(found.other_regions)} too" if found.other_regions else ""
-    sink.value(as_document(found), f"this cluster now rejects any link with that ID{others}")
+    reply = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
+    others = f"; run this in {', '.join(reply.other_regions)} too" if reply.other_regions else ""
+    sink.value(as_document(reply), f"this cluster now rejects any link with that ID{others}")
 
 
-def _row(one: pb.ObjectVersion) -> tuple[str, ...]:
-    return one.version, when(one.modified_unix_ms), "deleted" if one.marker else format_bytes(one.size), one.etag or "-"
+def _format_version_row(entry: pb.ObjectVersion) -> tuple[str, ...]:
+    return (
+        entry.version,
+        when(entry.modified_unix_ms),
+        "deleted" if entry.marker else format_bytes(entry.size),
+        entry.etag or "-",
+    )

@@ -33,9 +33,9 @@ def set_(
     request = client.iam_pb.OidcProvider(
         name=name, issuer=issuer, audiences=audience, authority=read_public(ca_file), key_set=read_public(jwks_file)
     )
-    made = client.change(client.iam.PutOidcProvider, request)
+    provider = client.change(client.iam.PutOidcProvider, request)
     sink.value(
-        as_document(made), f"saved provider {name}\nnext: dwctl role create NAME --provider {name} --claim sub=…"
+        as_document(provider), f"saved provider {name}\nnext: dwctl role create NAME --provider {name} --claim sub=…"
     )
 
 
@@ -61,19 +61,20 @@ def sign_on(
     if secret_file is not None:
         with blaming(secret_file):
             request.client_secret = read_secret(secret_file)
-    made = client.change(client.iam.SetSignOn, request)
+    reply = client.change(client.iam.SetSignOn, request)
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
-    sink.value(as_document(made), f"operators cannot sign in through {name}" if off else enabled)
+    sink.value(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
 
 
 @app.command("list", epilog="Example: dwctl oidc list")
 def list_(client: Client, sink: Output) -> None:
     """List providers."""
-    found = client.ask(client.iam.ListOidcProviders, client.iam_pb.ListIamRequest())
+    reply = client.ask(client.iam.ListOidcProviders, client.iam_pb.ListIamRequest())
     rows = (
-        (one.name, one.issuer, ", ".join(one.audiences), ", ".join(one.sign_on.rules) or "-") for one in found.providers
+        (provider.name, provider.issuer, ", ".join(provider.audiences), ", ".join(provider.sign_on.rules) or "-")
+        for provider in reply.providers
     )
-    sink.table(table("providers", ("name", "issuer", "audiences", "operators"), rows), as_document(found))
+    sink.table(table("providers", ("name", "issuer", "audiences", "operators"), rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl oidc delete k8s --yes")
@@ -85,7 +86,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def read_public(file: str | None) -> str:
-    """Returns the certificates or public keys in a file, or nothing if none was named."""
+    """Returns the certificates or public keys in a file, or an empty string if `file` is None."""
     if file is None:
         return ""
     with blaming(file):

@@ -1,4 +1,4 @@
-"""dwctl policy: named policies, and whom they are attached to."""
+"""dwctl policy: manages named IAM policies and their attachments."""
 
 from __future__ import annotations
 
@@ -32,26 +32,30 @@ def set_(
     file: Annotated[str, typer.Argument(help="An IAM policy in JSON; - reads standard input.")],
 ) -> None:
     """Create a policy, or replace its document."""
-    made = client.change(
+    policy = client.change(
         client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=read_policy(file))
     )
-    sink.value(as_document(made), f"saved policy {name}, attached to {_holders(made)}")
-    warn_of_absent_keys(sink, made.absent_keys)
+    sink.value(as_document(policy), f"saved policy {name}, attached to {_describe_attachments(policy)}")
+    warn_of_absent_keys(sink, policy.absent_keys)
 
 
 @app.command("list", epilog="Example: dwctl policy list")
 def list_(client: Client, sink: Output) -> None:
     """List policies, and whom they are attached to."""
-    found = client.ask(client.iam.ListIamPolicies, client.iam_pb.ListIamRequest())
-    rows = ((one.name, "yes" if one.built_in else "no", _holders(one)) for one in found.policies)
-    sink.table(table("policies", ("name", "built in", "attached to"), rows), as_document(found))
+    reply = client.ask(client.iam.ListIamPolicies, client.iam_pb.ListIamRequest())
+    rows = (
+        (policy.name, "yes" if policy.built_in else "no", _describe_attachments(policy)) for policy in reply.policies
+    )
+    sink.table(table("policies", ("name", "built in", "attached to"), rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl policy show readonly")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a policy's document, and whom it is attached to."""
-    found = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
-    sink.value(as_document(found), f"policy {name}, attached to {_holders(found)}\n{indented(found.document)}")
+    policy = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
+    sink.value(
+        as_document(policy), f"policy {name}, attached to {_describe_attachments(policy)}\n{indented(policy.document)}"
+    )
 
 
 @app.command(epilog="Example: dwctl policy attach readonly --user ann")
@@ -65,8 +69,8 @@ def attach(
 ) -> None:
     """Attach a policy to users, groups or roles."""
     request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
-    made = client.change(client.iam.AttachIamPolicy, request)
-    sink.value(as_document(made), f"policy {name} is attached to {_holders(made)}")
+    policy = client.change(client.iam.AttachIamPolicy, request)
+    sink.value(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
 
 
 @app.command(epilog="Example: dwctl policy detach readonly --user ann")
@@ -80,8 +84,8 @@ def detach(
 ) -> None:
     """Detach a policy from users, groups or roles."""
     request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
-    made = client.change(client.iam.DetachIamPolicy, request)
-    sink.value(as_document(made), f"policy {name} is attached to {_holders(made)}")
+    policy = client.change(client.iam.DetachIamPolicy, request)
+    sink.value(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
 
 
 @app.command(epilog="Example: dwctl policy delete reports --yes")
@@ -93,7 +97,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def read_policy(file: str) -> str:
-    """Returns a text that is never empty, so that an empty file is refused and not taken for no policy."""
+    """Reads a policy file. An empty file becomes a space, so the node rejects it instead of assuming no policy."""
     with blaming(file):
         return read_text(file) or " "
 
@@ -107,6 +111,6 @@ def indented(document: str) -> str:
     return json.dumps(json.loads(document), indent=2, ensure_ascii=False)
 
 
-def _holders(policy: iam_pb2.IamPolicy) -> str:
+def _describe_attachments(policy: iam_pb2.IamPolicy) -> str:
     named = {"user": policy.users, "group": policy.groups, "role": policy.roles}
     return ", ".join(f"{kind} {name}" for kind, names in named.items() for name in names) or "nobody"

@@ -1,4 +1,4 @@
-"""dwctl remote: other S3 servers, and the keys for them."""
+"""dwctl remote: manages external S3 servers and their credentials."""
 
 from __future__ import annotations
 
@@ -60,12 +60,12 @@ def add(
 
     The endpoint cannot be changed while the remote stores blocks of a storage class.
     """
-    of_nodes = node_environment or bool(node_profile)
-    if of_nodes and (profile or access_key or secret_file or (node_environment and node_profile)):
+    uses_node_keys = node_environment or bool(node_profile)
+    if uses_node_keys and (profile or access_key or secret_file or (node_environment and node_profile)):
         raise InvalidArgument(
             "remote.keys", "specify only one source of credentials: this machine, --node-environment or --node-profile"
         )
-    keys = None if of_nodes else find_keys(access_key=access_key, secret_file=secret_file, profile=profile)
+    keys = None if uses_node_keys else find_keys(access_key=access_key, secret_file=secret_file, profile=profile)
     request = client.remotes_pb.SetRemoteRequest(
         name=name,
         endpoint=endpoint or (keys.endpoint if keys else ""),
@@ -78,18 +78,18 @@ def add(
         secret_key=keys.secret_key if keys else "",
         session_token=keys.session_token if keys else "",
     )
-    made = client.change(client.remotes.SetRemote, request)
+    remote = client.change(client.remotes.SetRemote, request)
     sink.value(
-        as_document(made),
-        f"remote {made.name}: {made.endpoint or 'AWS'}, region {made.region}, keys {keys_of(made)}\n"
-        f"next: dwctl bucket import s3://BUCKET BUCKET --remote {made.name} --dry-run",
+        as_document(remote),
+        f"remote {remote.name}: {remote.endpoint or 'AWS'}, region {remote.region}, keys {keys_of(remote)}\n"
+        f"next: dwctl bucket import s3://BUCKET BUCKET --remote {remote.name} --dry-run",
     )
 
 
 @app.command("list", epilog="Example: dwctl remote list --json")
 def list_(client: Client, sink: Output) -> None:
     """List remote S3 servers. Secrets are not shown."""
-    found = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
+    remotes = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
     columns = (
         "name",
         "endpoint",
@@ -101,9 +101,9 @@ def list_(client: Client, sink: Output) -> None:
     )
     rows = (
         (r.name, r.endpoint or "AWS", r.region, keys_of(r), supports_of(r), when(r.changed_unix_ms), r.changed_by)
-        for r in found
+        for r in remotes
     )
-    sink.table(table("remotes", columns, rows), {"remotes": [as_document(r) for r in found]})
+    sink.table(table("remotes", columns, rows), {"remotes": [as_document(r) for r in remotes]})
 
 
 @app.command(epilog="Example: dwctl remote remove minio --yes")
@@ -115,7 +115,7 @@ def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def read_authority(path: Path | None) -> bytes:
-    """Raises NotFound."""
+    """Reads a CA certificate file, or returns empty bytes if there is no path. Raises NotFound."""
     try:
         return b"" if path is None else read_keys(path, required=True)
     except OSError as error:
@@ -123,12 +123,12 @@ def read_authority(path: Path | None) -> bytes:
 
 
 def supports_of(remote: remotes_pb2.RemoteInfo) -> str:
-    """Returns what the remote's probe found, in words."""
+    """Describes the features that probing found on the remote."""
     return (", ".join(remote.supports) or "basic S3 only") if remote.probed else "not probed yet"
 
 
 def keys_of(remote: remotes_pb2.RemoteInfo) -> str:
-    """Where they come from, in words."""
+    """Describes where the remote's credentials come from."""
     if remote.source == "profile":
         return f"from each node's profile {remote.profile}"
     return remote.access_key if remote.source == "stored" else "from each node's environment"

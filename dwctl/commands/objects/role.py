@@ -1,4 +1,4 @@
-"""dwctl role: policies that users and workloads can take on for a limited time, through STS."""
+"""dwctl role: manages the roles that users and workloads assume through STS."""
 
 from __future__ import annotations
 
@@ -42,33 +42,38 @@ def create(
 ) -> None:
     """Create a role."""
     request = client.iam_pb.CreateIamRoleRequest(
-        name=name, policies=policy, users=user, provider=provider, claims=claim, seconds_max=_seconds(max_duration)
+        name=name,
+        policies=policy,
+        users=user,
+        provider=provider,
+        claims=claim,
+        seconds_max=_parse_seconds(max_duration),
     )
-    _tell(sink, client.change(client.iam.CreateIamRole, request))
+    _print_role(sink, client.change(client.iam.CreateIamRole, request))
 
 
 @app.command("list", epilog="Example: dwctl role list")
 def list_(client: Client, sink: Output) -> None:
     """List roles with their policies, and who may assume them."""
-    found = client.ask(client.iam.ListIamRoles, client.iam_pb.ListIamRequest())
+    reply = client.ask(client.iam.ListIamRoles, client.iam_pb.ListIamRequest())
     rows = (
         (
-            one.name,
-            "yes" if one.enabled else "no",
-            format_duration(one.seconds_max),
-            ", ".join(one.policies) or "-",
-            _trusted(one),
+            role.name,
+            "yes" if role.enabled else "no",
+            format_duration(role.seconds_max),
+            ", ".join(role.policies) or "-",
+            _describe_principals(role),
         )
-        for one in found.roles
+        for role in reply.roles
     )
     columns = ("name", "enabled", Column(name="longest", rank=1), "policies", "assumed by")
-    sink.table(table("roles", columns, rows), as_document(found))
+    sink.table(table("roles", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl role show etl")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a role with its policies, and who may assume it."""
-    _tell(sink, client.ask(client.iam.GetIamRole, client.iam_pb.IamName(name=name)))
+    _print_role(sink, client.ask(client.iam.GetIamRole, client.iam_pb.IamName(name=name)))
 
 
 @app.command("set", epilog="Example: dwctl role set etl --add-user ann --max-duration 4h")
@@ -83,30 +88,30 @@ def set_(
 ) -> None:
     """Change who may assume a role, and for how long. --claim replaces all conditions and revokes all sessions."""
     request = client.iam_pb.SetIamRoleRequest(
-        name=name, add_users=add_user, remove_users=remove_user, claims=claim, seconds_max=_seconds(max_duration)
+        name=name, add_users=add_user, remove_users=remove_user, claims=claim, seconds_max=_parse_seconds(max_duration)
     )
-    _tell(sink, client.change(client.iam.SetIamRole, request))
+    _print_role(sink, client.change(client.iam.SetIamRole, request))
 
 
 @app.command(epilog="Example: dwctl role enable etl")
 def enable(client: Client, sink: Output, name: NameArgument) -> None:
     """Enable a disabled role."""
-    _tell(sink, client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, enabled=True)))
+    _print_role(sink, client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, enabled=True)))
 
 
 @app.command(epilog="Example: dwctl role disable etl --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Disable a role, and revoke its sessions."""
     confirm(f"Disable role {name}?", yes=yes)
-    _tell(sink, client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, enabled=False)))
+    _print_role(sink, client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, enabled=False)))
 
 
 @app.command("revoke-sessions", epilog="Example: dwctl role revoke-sessions etl --yes")
 def revoke_sessions(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Revoke all sessions of a role. Whoever may assume it can get a new one."""
     confirm(f"Revoke all sessions of role {name}?", yes=yes)
-    made = client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, revoke_sessions=True))
-    sink.value(as_document(made), f"revoked all sessions of role {name}")
+    role = client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, revoke_sessions=True))
+    sink.value(as_document(role), f"revoked all sessions of role {name}")
 
 
 @app.command(epilog="Example: dwctl role delete etl --yes")
@@ -117,22 +122,22 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.value({"deleted": name}, f"deleted role {name}")
 
 
-def _seconds(duration: str) -> int:
-    """Keeps a value that is out of range within what the message can carry, so that the daemon names the range."""
+def _parse_seconds(duration: str) -> int:
+    """Parses a duration and clamps it to fit the request field, so that the daemon can report the valid range."""
     return min(max(parse_duration(duration), 1), 2**31) if duration else 0
 
 
-def _trusted(role: iam_pb2.IamRole) -> str:
+def _describe_principals(role: iam_pb2.IamRole) -> str:
     tokens = [f"tokens of {role.provider} with {' '.join(role.claims)}"] if role.provider else []
     return ", ".join([*(f"user {name}" for name in role.users), *tokens]) or "nobody"
 
 
-def _tell(sink: Output, role: iam_pb2.IamRole) -> None:
+def _print_role(sink: Output, role: iam_pb2.IamRole) -> None:
     lines = (
         f"role {role.name}, {'enabled' if role.enabled else 'disabled'}",
         f"  ARN         {role.arn}",
         f"  policies    {', '.join(role.policies) or 'none'}",
-        f"  assumed by  {_trusted(role)}",
+        f"  assumed by  {_describe_principals(role)}",
         f"  sessions    up to {format_duration(role.seconds_max)}",
     )
     sink.value(as_document(role), "\n".join(lines))

@@ -1,4 +1,4 @@
-"""dwctl storage-class: what S3's storage classes mean on this cluster."""
+"""dwctl storage-class: maps S3 storage classes to redundancy profiles or remote tiers."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 DEFAULT = "default"
 REMOTE = "remote"
-"""In the place of a profile: the class's data is kept on another S3 server."""
+"""Shown instead of a profile for a class whose data is stored on another S3 server."""
 app = typer.Typer(no_args_is_help=True)
 
 
 @app.command("list", epilog="Example: dwctl storage-class list")
 def list_(client: Client, sink: Output) -> None:
     """List storage classes, and how each is stored in a bucket with default settings."""
-    found = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
-    _print(sink, found)
+    reply = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
+    _print(sink, reply)
 
 
 @app.command(
@@ -44,11 +44,11 @@ def set_(
         raise typer.BadParameter("specify either a profile or --remote")
     wanted = "" if profile == DEFAULT else profile
     request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
-    found = client.change(client.lifecycle.SetStorageClass, request)
-    _print(sink, found)
+    reply = client.change(client.lifecycle.SetStorageClass, request)
+    _print(sink, reply)
 
 
-def _print(sink: Output, found: lifecycle_pb2.ListStorageClassesReply) -> None:
+def _print(sink: Output, reply: lifecycle_pb2.ListStorageClassesReply) -> None:
     columns = (
         "class",
         "profile",
@@ -60,6 +60,6 @@ def _print(sink: Output, found: lifecycle_pb2.ListStorageClassesReply) -> None:
         (c.name, REMOTE, c.depot, "", "")
         if c.depot
         else (c.name, c.profile or DEFAULT, c.stored_as, f"{c.survives}", f"{c.overhead:.2f}")
-        for c in found.classes
+        for c in reply.classes
     )
-    sink.table(table("storage classes", columns, rows), as_document(found))
+    sink.table(table("storage classes", columns, rows), as_document(reply))

@@ -1,4 +1,4 @@
-"""dwctl bucket import, mirror, mirrors: objects between this cluster and other S3 servers."""
+"""dwctl bucket import, mirror and mirrors: copy objects between this cluster and other S3 servers."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ def import_(
 
     Keys, content types, metadata and tags are preserved. Rerun the command to copy later changes.
     """
-    there, prefix = parse_url(source)
-    arguments = {"remote": remote, "there": there, "prefix": prefix, "here": bucket, "rate": rate}
+    remote_bucket, prefix = parse_url(source)
+    arguments = {"remote": remote, "there": remote_bucket, "prefix": prefix, "here": bucket, "rate": rate}
     arguments |= {"replace": "all"} if replace_all else {}
     arguments |= {"versions": "yes" if versions else "", "delete": "yes" if delete else ""}
     run_job(client, sink, "bucket.import", given(**arguments), flags)
@@ -80,8 +80,8 @@ def mirror(
     outward = not source.startswith(SCHEME)
     if outward != target.startswith(SCHEME):
         raise InvalidArgument("bucket.mirror", "one side must be a bucket in this cluster and the other s3://BUCKET")
-    there, prefix = parse_url(target if outward else source)
-    arguments = {"remote": remote, "there": there, "prefix": prefix, "here": source if outward else target}
+    remote_bucket, prefix = parse_url(target if outward else source)
+    arguments = {"remote": remote, "there": remote_bucket, "prefix": prefix, "here": source if outward else target}
     arguments |= {"rate": rate, "every": str(parse_duration(every))}
     arguments |= {"outward": "yes" if outward else "", "delete": "yes" if delete else ""}
     arguments |= {"versions": "yes" if versions else ""}
@@ -90,7 +90,7 @@ def mirror(
 
 def mirrors(client: Client, sink: Output) -> None:
     """List mirrors with their lag."""
-    found = client.ask(client.remotes.ListMirrors, client.remotes_pb.ListMirrorsRequest()).mirrors
+    entries = client.ask(client.remotes.ListMirrors, client.remotes_pb.ListMirrorsRequest()).mirrors
     columns = (
         "job",
         Column(name="state", is_state=True),
@@ -114,13 +114,13 @@ def mirrors(client: Client, sink: Output) -> None:
             f"{m.troubles:,}",
             when(m.next_unix_ms) if m.next_unix_ms else "now",
         )
-        for m in found
+        for m in entries
     )
-    sink.table(table("mirrors", columns, rows), {"mirrors": [as_document(m) for m in found]})
+    sink.table(table("mirrors", columns, rows), {"mirrors": [as_document(m) for m in entries]})
 
 
 def parse_url(text: str) -> tuple[str, str]:
-    """(bucket, prefix) of s3://BUCKET/PREFIX. Raises InvalidArgument."""
+    """Splits s3://BUCKET/PREFIX into bucket and prefix. Raises InvalidArgument."""
     bucket, _, prefix = text.removeprefix(SCHEME).partition("/")
     if not text.startswith(SCHEME) or not bucket:
         raise InvalidArgument(
@@ -134,7 +134,7 @@ def lag_of(mirror: remotes_pb2.MirrorInfo) -> str:
 
 
 def add_to(app: typer.Typer) -> None:
-    """These verbs belong to `dwctl bucket`."""
+    """Registers these commands under `dwctl bucket`."""
     app.command("import", epilog="Example: dwctl bucket import s3://photos photos --remote minio --dry-run")(import_)
     app.command(epilog="Example: dwctl bucket mirror s3://photos photos --remote minio --every 10m")(mirror)
     app.command(epilog="Example: dwctl bucket mirrors --json")(mirrors)

@@ -28,14 +28,14 @@ def create(
 ) -> None:
     """Create a user. Add access keys with `dwctl key create`."""
     request = client.pb.CreateUserRequest(name=name, admin=administrator, no_new_buckets=not create_buckets)
-    made = client.change(client.stub.CreateUser, request)
-    sink.value(as_document(made), f"created user {made.name}\nnext: dwctl key create {made.name}")
+    user = client.change(client.stub.CreateUser, request)
+    sink.value(as_document(user), f"created user {user.name}\nnext: dwctl key create {user.name}")
 
 
 @app.command("list", epilog="Example: dwctl user list")
 def list_(client: Client, sink: Output) -> None:
     """List users and their access keys. Secrets are not shown."""
-    found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+    users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     rows = (
         (
             u.name,
@@ -44,10 +44,10 @@ def list_(client: Client, sink: Output) -> None:
             when(u.created_unix_ms),
             ", ".join(k.id + f" ({state_of(k)})".removesuffix(" (enabled)") for k in u.keys) or "-",
         )
-        for u in found
+        for u in users
     )
     columns = ("name", Column(name="admin", rank=1), "enabled", Column(name="created", rank=2), "keys")
-    sink.table(table("users", columns, rows), {"users": [as_document(u) for u in found]})
+    sink.table(table("users", columns, rows), {"users": [as_document(u) for u in users]})
 
 
 add_quota(
@@ -61,14 +61,14 @@ add_quota(
 @app.command(epilog="Example: dwctl user show ann")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a user with their access keys and buckets. Secrets are not shown."""
-    found = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
-    user = next((one for one in found if one.name == name), None)
+    users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+    user = next((candidate for candidate in users if candidate.name == name), None)
     if user is None:
         raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")
     buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     owned = [bucket.name for bucket in buckets if bucket.owner == name]
-    what = "administrator" if user.admin else "user"
-    lines = [f"{what} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
+    title = "administrator" if user.admin else "user"
+    lines = [f"{title} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
     lines += [f"key       {key.id}  {state_of(key)}  created {when(key.created_unix_ms)}" for key in user.keys]
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
@@ -102,7 +102,7 @@ def set_(
     sink.value(as_document(user), f"user {name} may create buckets {where}{role}")
 
 
-def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
+def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
     user = client.change(client.stub.SetUser, client.pb.SetUserRequest(name=name, enabled=enabled))
     sink.value(as_document(user), f"user {name} is {'enabled' if enabled else 'disabled'}")
 
@@ -110,14 +110,14 @@ def _set(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
 @app.command(epilog="Example: dwctl user enable ann")
 def enable(client: Client, sink: Output, name: NameArgument) -> None:
     """Enable a disabled user."""
-    _set(client, sink, name, enabled=True)
+    _set_enabled(client, sink, name, enabled=True)
 
 
 @app.command(epilog="Example: dwctl user disable ann --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Disable a user. All of the user's access keys are rejected."""
     confirm(f"Disable all access for user {name}?", yes=yes, scripts_pass=True)
-    _set(client, sink, name, enabled=False)
+    _set_enabled(client, sink, name, enabled=False)
 
 
 @app.command(epilog="Example: dwctl user delete ann --yes")

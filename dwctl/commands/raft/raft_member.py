@@ -1,4 +1,4 @@
-"""dwctl raft member: who votes and who listens in a group."""
+"""dwctl raft member: manages the voters and learners of a Raft group."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ ForceFlag = Annotated[
 
 @frozen
 class ChangeFlags:
-    """How a change of members is made and followed."""
+    """The options shared by commands that change membership."""
 
     dry_run: DryRunFlag = False
     force: ForceFlag = False
@@ -52,9 +52,9 @@ class ChangeFlags:
 @app.command("list", epilog="Example: dwctl raft member list 0")
 def list_(client: Client, sink: Output, group: GroupArgument) -> None:
     """List a group's members and their roles."""
-    found = ask_status(client, [group])
-    (shown,) = found.groups
-    sink.table(raft_page.members(found), as_document(shown))
+    status = ask_status(client, [group])
+    (shown,) = status.groups
+    sink.table(raft_page.members(status), as_document(shown))
     if shown.doing and not sink.as_json:
         sink.note(f"in progress: {shown.doing}")
 
@@ -69,13 +69,13 @@ def add(
     role: Annotated[str, typer.Option(help="learner, voter or witness.")] = "learner",
 ) -> None:
     """Add a replica of the group on a node. It joins as a learner. A voter is promoted once it has caught up."""
-    _change(client, sink, flags, "ADD", group, node, role)
+    _change_members(client, sink, flags, "ADD", group, node, role)
 
 
 @app.command(epilog="Example: dwctl raft member promote 1 n4")
 def promote(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
     """Promote a learner to voter once it has caught up."""
-    _change(client, sink, flags, "PROMOTE", group, node)
+    _change_members(client, sink, flags, "PROMOTE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member demote 1 n2")
@@ -84,13 +84,13 @@ def demote(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgumen
 
     It keeps its replica but no longer counts toward quorum. A leader transfers leadership first.
     """
-    _change(client, sink, flags, "DEMOTE", group, node)
+    _change_members(client, sink, flags, "DEMOTE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member remove 1 n2 --dry-run")
 def remove(client: Client, sink: Output, flags: ChangeFlags, group: GroupArgument, node: NodeArgument) -> None:
     """Remove a node's replica from the group. A leader transfers leadership first."""
-    _change(client, sink, flags, "REMOVE", group, node)
+    _change_members(client, sink, flags, "REMOVE", group, node)
 
 
 @app.command(epilog="Example: dwctl raft member auto 1 --voters 3+2")
@@ -107,10 +107,10 @@ def auto(
     ] = "",
 ) -> None:
     """Return a group to automatic membership, spread across zones."""
-    _change(client, sink, flags, "AUTO", group, voters=voters)
+    _change_members(client, sink, flags, "AUTO", group, voters=voters)
 
 
-def _change(
+def _change_members(
     client: Client,
     sink: Output,
     flags: ChangeFlags,
@@ -128,22 +128,22 @@ def _change(
     shows_plan = flags.dry_run or not flags.yes
     if shows_plan:
         plan = client.ask(client.raft.ChangeMembers, request)
-        _show(client, plan, sink, dry_run=flags.dry_run)
+        _show_plan(client, plan, sink, dry_run=flags.dry_run)
         if flags.dry_run:
             return
         confirm(f"Change the members of group {group}?", yes=flags.yes)
     request.dry_run = False
-    done = client.change(client.raft.ChangeMembers, request)
-    if flags.wait and done.wanted:  # a group without a leader names none
-        _follow(client, done, sink)
-    summary = f"group {group}: membership is {'pinned' if done.membership == 'pinned' else 'automatic'}"
-    sink.value(as_document(done), summary + ("" if flags.wait else "; see `dwctl raft status`"))
-    for remark in () if shows_plan else done.remarks:
+    change = client.change(client.raft.ChangeMembers, request)
+    if flags.wait and change.wanted:  # a group without a leader reports no target members
+        _follow_change(client, change, sink)
+    summary = f"group {group}: membership is {'pinned' if change.membership == 'pinned' else 'automatic'}"
+    sink.value(as_document(change), summary + ("" if flags.wait else "; see `dwctl raft status`"))
+    for remark in () if shows_plan else change.remarks:
         sink.note(remark)
 
 
-def _show(client: Client, plan: consensus_pb2.ChangeMembersReply, sink: Output, *, dry_run: bool) -> None:
-    """The members there would be: as the answer of a dry run, else for whoever has to confirm."""
+def _show_plan(client: Client, plan: consensus_pb2.ChangeMembersReply, sink: Output, *, dry_run: bool) -> None:
+    """Shows the planned members, as a table for a dry run or as a note before confirmation."""
     names = raft_page.names_of(ask_status(client, [plan.group]))
     rows = [(names.get(member.node, member.node), member.role, member.node) for member in plan.wanted]
     if dry_run:
@@ -155,11 +155,14 @@ def _show(client: Client, plan: consensus_pb2.ChangeMembersReply, sink: Output, 
         sink.note(remark)
 
 
-def _follow(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
-    """The change is made by now, so neither an interrupt nor a lost node may read as if nothing had happened."""
-    see = f"see `dwctl raft status {done.group} --watch`"
+def _follow_change(client: Client, change: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
+    """Waits for a membership change that was already accepted.
+
+    After an interrupt or a lost connection, it reports that the change continues.
+    """
+    see = f"see `dwctl raft status {change.group} --watch`"
     try:
-        _wait(client, done, sink)
+        _wait_for_members(client, change, sink)
     except KeyboardInterrupt:
         sink.interrupted("the membership change continues in the background", see)
         raise
@@ -171,33 +174,38 @@ def _follow(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output
         ) from error
 
 
-def _wait(client: Client, done: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
-    """Until the group's leader has brought the members there. Raises OutcomeUnknown; Conflict when somebody changed
-    them again.
+def _wait_for_members(client: Client, change: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
+    """Polls until the group has the requested members.
+
+    Raises OutcomeUnknown on timeout, and Conflict if another request changes the membership.
     """
-    wanted = {member.node: member.role for member in done.wanted}
+    wanted = {member.node: member.role for member in change.wanted}
     deadline = current().deadline(WAIT_SECONDS)
-    taken_up = False
+    accepted = False
     with sink.steps() as step:
         while True:
-            (found,) = ask_status(client, [done.group]).groups
-            there = {member.node: member.role for member in found.members}
-            taken_up = taken_up or found.membership == done.membership
-            if taken_up and found.membership not in {"", done.membership}:
+            (group,) = ask_status(client, [change.group]).groups
+            actual = {member.node: member.role for member in group.members}
+            accepted = accepted or group.membership == change.membership
+            if accepted and group.membership not in {"", change.membership}:
                 raise Conflict(
                     "raft.members_changed",
-                    f"another request changed the membership of group {done.group} in the meantime",
-                    hint=f"see `dwctl raft member list {done.group}`",
+                    f"another request changed the membership of group {change.group} in the meantime",
+                    hint=f"see `dwctl raft member list {change.group}`",
                 )
-            alike = ("witness" in there.values()) == ("witness" in wanted.values())
-            arrived = (done.membership == "auto" and alike) or (done.group == 0 and not found.doing) or there == wanted
-            if taken_up and found.leader and not found.joint and not found.doing and arrived:
+            witnesses_match = ("witness" in actual.values()) == ("witness" in wanted.values())
+            converged = (
+                (change.membership == "auto" and witnesses_match)
+                or (change.group == 0 and not group.doing)
+                or actual == wanted
+            )
+            if accepted and group.leader and not group.joint and not group.doing and converged:
                 return
             if time.monotonic() > deadline:
                 raise OutcomeUnknown(
                     "raft.members_pending",
-                    f"the membership change is not complete yet: {found.doing or 'the group has no leader'}",
+                    f"the membership change is not complete yet: {group.doing or 'the group has no leader'}",
                     hint="the change continues in the background; see `dwctl raft status --watch`",
                 )
-            step(found.doing or "waiting for the leader")
+            step(group.doing or "waiting for the leader")
             time.sleep(POLL_SECONDS)

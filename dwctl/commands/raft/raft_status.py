@@ -1,4 +1,4 @@
-"""dwctl raft status: once, or live."""
+"""dwctl raft status: shows the Raft groups once or continuously."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ if TYPE_CHECKING:
 
 
 def show_status(sink: Output, context: str | None, wanted: list[int], *, watch: bool) -> None:
-    """For people, pipes or scripts; with `watch` again and again. Raises DwError."""
+    """Prints the status of the Raft groups, and keeps refreshing it if `watch` is set. Raises DwError."""
 
-    def page(found: consensus_pb2.RaftStatusReply, height: int | None) -> RenderableType:
-        return raft_page.for_people(found, width=sink.console().width, height=height, whole=bool(wanted))
+    def render_page(status: consensus_pb2.RaftStatusReply, height: int | None) -> RenderableType:
+        return raft_page.for_people(status, width=sink.console().width, height=height, whole=bool(wanted))
 
     if watch:
         answers = follow(lambda: admin(context), lambda client: ask_status(client, wanted))
         if sink.on_terminal:
-            show(sink.console(), answers, page)
+            show(sink.console(), answers, render_page)
         for answer in reporting_errors(sink, answers):
             print_status(sink, answer)
         return
     with admin(context) as client:
-        found = ask_status(client, wanted)
+        status = ask_status(client, wanted)
     if sink.on_terminal:
-        sink.console().print(page(found, None))
+        sink.console().print(render_page(status, None))
     else:
-        print_status(sink, found)
+        print_status(sink, status)
 
 
 def ask_status(client: Client, groups: list[int]) -> consensus_pb2.RaftStatusReply:
@@ -42,6 +42,6 @@ def ask_status(client: Client, groups: list[int]) -> consensus_pb2.RaftStatusRep
 
 
 def print_status(sink: Output, found: consensus_pb2.RaftStatusReply) -> None:
-    """For scripts a document; for pipes lines, then tab-separated tables, an empty line before each."""
+    """Prints the status as a structured document, or as summary lines and tab-separated tables."""
     lines = (raft_page.title(found), *raft_page.reasons(found))
     sink.page(lines, raft_page.tables(found), as_document(found))

@@ -1,4 +1,4 @@
-"""dwctl raft: the consensus groups, seen and operated."""
+"""dwctl raft: inspects and operates the Raft groups."""
 
 from __future__ import annotations
 
@@ -47,15 +47,15 @@ def transfer(
 ) -> None:
     """Transfer a group's leadership to another voter. Returns once the new leader has taken over."""
     request = client.raft_pb.TransferLeadershipRequest(group=group, node=to)
-    done = client.change(client.raft.TransferLeadership, request)
+    reply = client.change(client.raft.TransferLeadership, request)
     names = names_of(ask_status(client, [group]))
-    leader = names.get(done.leader, done.leader)
-    if done.leader == done.previous:
+    leader = names.get(reply.leader, reply.leader)
+    if reply.leader == reply.previous:
         text = f"{leader} is already the leader of group {group}"
     else:
-        previous = names.get(done.previous, done.previous)
-        text = f"transferred leadership of group {group} from {previous} to {leader} in {done.seconds * 1000:.0f} ms"
-    sink.value(as_document(done), text)
+        previous = names.get(reply.previous, reply.previous)
+        text = f"transferred leadership of group {group} from {previous} to {leader} in {reply.seconds * 1000:.0f} ms"
+    sink.value(as_document(reply), text)
 
 
 @app.command(epilog="Example: dwctl raft compact 0 --node n2")
@@ -67,7 +67,9 @@ def compact(
 ) -> None:
     """Compact a group's log now. Removes the entries that are in durable state and that its followers have received."""
     with admin(context) as client:
-        done = client.change(client.raft.CompactGroup, client.raft_pb.CompactGroupRequest(group=group, node=node)).nodes
+        replicas = client.change(
+            client.raft.CompactGroup, client.raft_pb.CompactGroupRequest(group=group, node=node)
+        ).nodes
         names = names_of(ask_status(client, [group]))
     columns = (
         "node",
@@ -86,10 +88,10 @@ def compact(
             str(n.applied_index),
             n.error or "-",
         )
-        for n in done
+        for n in replicas
     )
-    sink.table(table("replicas", columns, rows), {"nodes": [as_document(n) for n in done]})
-    failed = [n for n in done if n.error]
+    sink.table(table("replicas", columns, rows), {"nodes": [as_document(n) for n in replicas]})
+    failed = [n for n in replicas if n.error]
     if failed:
         raise DwError(
             "raft.compact_failed",

@@ -1,4 +1,4 @@
-"""dwctl failover: moving clients from one region to another; and the verbs of `dwctl region` that do so too."""
+"""dwctl failover: moves clients between regions. Also defines the related `dwctl region` commands."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ AFTER_SECONDS_MAX = 86_400
 
 
 def add_to(regions: typer.Typer) -> None:
-    """Adds the verbs that belong to `dwctl region`."""
+    """Registers the commands that belong to `dwctl region`."""
     regions.command(epilog="Example: dwctl region health --watch")(health)
     regions.command(epilog="Example: dwctl region drain us --to eu")(drain)
     regions.command(epilog="Example: dwctl region undrain us")(undrain)
@@ -93,7 +93,7 @@ def history(client: Client, sink: Output) -> None:
 
     Shows the downtime (RTO), the data at risk (RPO), who started each and why.
     """
-    found = client.ask(client.failovers.ListFailovers, client.failover_pb.ListFailoversRequest())
+    reply = client.ask(client.failovers.ListFailovers, client.failover_pb.ListFailoversRequest())
     columns = (
         *("began", "manner", "from", "to"),
         Column(name="outcome", is_state=True),
@@ -103,7 +103,7 @@ def history(client: Client, sink: Output) -> None:
         Column(name="by", rank=3),
         Column(name="reason", rank=1),
     )
-    sink.table(table("failovers", columns, map(_row, found.failovers)), as_document(found))
+    sink.table(table("failovers", columns, map(_format_failover_row, reply.failovers)), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl failover auto --after-seconds 120")
@@ -120,13 +120,13 @@ def auto(
     """Show or set automatic failover. It requires a majority of regions, and fails over at most one region per hour."""
     pb = client.failover_pb
     if after_seconds is None:
-        found = client.ask(client.failovers.ListFailovers, pb.ListFailoversRequest()).automatic
+        setting = client.ask(client.failovers.ListFailovers, pb.ListFailoversRequest()).automatic
     else:
-        found = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
-    state = f"on, after {format_duration(found.after_seconds)} without a response" if found.after_seconds else "off"
-    if found.held_seconds:
-        state += f", but held back for {format_duration(found.held_seconds)} by the limit of one an hour"
-    sink.value(as_document(found), f"automatic failover is {state}")
+        setting = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
+    state = f"on, after {format_duration(setting.after_seconds)} without a response" if setting.after_seconds else "off"
+    if setting.held_seconds:
+        state += f", but held back for {format_duration(setting.held_seconds)} by the limit of one an hour"
+    sink.value(as_document(setting), f"automatic failover is {state}")
     if after_seconds and not sink.as_json:
         sink.note("next: dwctl failover readiness")
 
@@ -153,13 +153,13 @@ def undrain(
     ] = False,
 ) -> None:
     """Let a draining region accept writes again. This also cancels a failover that has blocked its writes."""
-    found = client.change(
+    info = client.change(
         client.failovers.UndrainRegion, client.failover_pb.UndrainRegionRequest(name=name, force=force)
     )
-    following = f"\nnext, to move its clients back: dwctl failover back {name}" if found.clients_go_to else ""
-    if found.state == "fenced":
+    following = f"\nnext, to move its clients back: dwctl failover back {name}" if info.clients_go_to else ""
+    if info.state == "fenced":
         following = ", and reopens once it has exchanged all other changes"
-    sink.value(as_document(found), f"region {name} is {found.state}{following}")
+    sink.value(as_document(info), f"region {name} is {info.state}{following}")
 
 
 def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument) -> None:
@@ -168,15 +168,15 @@ def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionAr
     run_job(client, sink, "region.remove", arguments, flags, destroys=name)
 
 
-def _row(one: failover_pb2.FailoverInfo) -> tuple[str, ...]:
-    no_estimate = one.at_least and not one.changes_at_risk  # a lower bound of zero says nothing
-    known, bound = one.HasField("rpo_seconds") and not no_estimate, "at least " if one.at_least else ""
-    remark = " (returned)" if one.returned_unix_ms else ", not yet known" if one.at_least else ""
+def _format_failover_row(record: failover_pb2.FailoverInfo) -> tuple[str, ...]:
+    no_estimate = record.at_least and not record.changes_at_risk  # a lower bound of zero says nothing
+    known, bound = record.HasField("rpo_seconds") and not no_estimate, "at least " if record.at_least else ""
+    remark = " (returned)" if record.returned_unix_ms else ", not yet known" if record.at_least else ""
     return (
-        *(when(one.began_unix_ms), one.manner, one.source, one.target or "-", one.outcome),
-        format_duration(one.rto_seconds) if one.HasField("rto_seconds") else "-",
-        bound + format_duration(one.rpo_seconds) if known else "-",
-        "not yet known" if no_estimate else f"{bound}{one.changes_at_risk if known else '-'}{remark}",
-        one.by,
-        one.reason or "-",
+        *(when(record.began_unix_ms), record.manner, record.source, record.target or "-", record.outcome),
+        format_duration(record.rto_seconds) if record.HasField("rto_seconds") else "-",
+        bound + format_duration(record.rpo_seconds) if known else "-",
+        "not yet known" if no_estimate else f"{bound}{record.changes_at_risk if known else '-'}{remark}",
+        record.by,
+        record.reason or "-",
     )

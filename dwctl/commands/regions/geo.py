@@ -1,4 +1,4 @@
-"""dwctl geo: how objects travel between regions."""
+"""dwctl geo: monitors and controls object replication between regions."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ app.command(epilog=geo_bucket.EXAMPLE)(geo_bucket.bucket)
 app.command(epilog="Example: dwctl geo consistency photos quorum")(geo_bucket.consistency)
 
 COMPARE_SECONDS = 300.0
-"""For one slice of a comparison, which may cross a slow link many times."""
+"""The timeout for one page of a comparison, which may need many round trips over a slow link."""
 WAIT_SECONDS_MIN = 0.5
 DIFFERENCES_MAX = 100
-"""Named for each bucket and region."""
-_SOUND = frozenset({"current", "sending", "throttled", "waiting"})
+"""The most differences listed for each bucket and region."""
+_HEALTHY_STATES = frozenset({"current", "sending", "throttled", "waiting"})
 
 BucketArgument = Annotated[str, typer.Argument(help="Only this bucket.", show_default=False)]
 KeyArgument = Annotated[str, typer.Argument(help="Only this key.", show_default=False)]
@@ -57,16 +57,16 @@ def status(
     if watch and check:
         raise InvalidArgument("dwctl.usage", "--watch and --check cannot be used together", hint="omit one of them")
     if watch:
-        console, answers = sink.console(), follow(lambda: admin(context), _ask_status)
+        console, answers = sink.console(), follow(lambda: admin(context), _fetch_status)
         if console.is_terminal and not sink.as_json:
-            show(console, answers, lambda found, _: for_terminal(geo_page.links(found), console.width))
+            show(console, answers, lambda reply, _: for_terminal(geo_page.links(reply), console.width))
         for answer in reporting_errors(sink, answers):
             sink.table(geo_page.links(answer), as_document(answer))
         return
     with admin(context) as client:
-        found = _ask_status(client)
-    sink.table(geo_page.links(found), as_document(found))
-    if check and any(link.state not in _SOUND or link.lag.seconds > max_lag for link in found.links):
+        reply = _fetch_status(client)
+    sink.table(geo_page.links(reply), as_document(reply))
+    if check and any(link.state not in _HEALTHY_STATES or link.lag.seconds > max_lag for link in reply.links):
         raise typer.Exit(Exit.FAILED)
 
 
@@ -81,10 +81,10 @@ def lag(
     """Show replication lag per bucket, or which regions have a key's versions."""
     if key:
         changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
-        _print_some(sink, geo_page.changes("other region stores the bucket", changes.changes), changes)
+        _print_truncated(sink, geo_page.changes("other region stores the bucket", changes.changes), changes)
     else:
-        found = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
-        _print_some(sink, geo_page.backlogs(found), found)
+        backlogs = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
+        _print_truncated(sink, geo_page.backlogs(backlogs), backlogs)
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")
@@ -92,8 +92,8 @@ def list_(
     client: Client, sink: Output, bucket: BucketArgument = "", key: KeyArgument = "", region: RegionOption = ""
 ) -> None:
     """List rejected changes and the reasons. They are retried every ten minutes and are never dropped."""
-    found = client.ask(client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region))
-    _print_some(sink, geo_page.changes("dead letters", found.changes), found)
+    reply = client.ask(client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region))
+    _print_truncated(sink, geo_page.changes("dead letters", reply.changes), reply)
 
 
 @dead_letters.command(epilog="Example: dwctl geo dead-letters retry photos")
@@ -114,8 +114,10 @@ def retry(
     """Retry rejected changes now."""
     if force:
         confirm("Objects that other regions deleted long ago may reappear. Send them anyway?", yes=yes)
-    which = client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
-    done = client.change(client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=which, force=force))
+    selection = client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region)
+    done = client.change(
+        client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=selection, force=force)
+    )
     sink.value(as_document(done), f"dead letters being retried: {done.retried}\nnext: dwctl geo status")
 
 
@@ -126,14 +128,14 @@ def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "",
     If they differ, lists the differences and exits 1.
     """
     with admin(context) as client:
-        found = _compare(client, bucket, region, mend=False)
-    if bucket and not found.comparisons:
+        reply = _compare(client, bucket, region, mend=False)
+    if bucket and not reply.comparisons:
         raise InvalidArgument("geo.no_peer", f"bucket {bucket} is not replicated between these regions")
-    _print_comparisons(sink, found)
-    verdicts = {geo_page.comparison_state(one) for one in found.comparisons} - {"equal"}
+    _print_comparisons(sink, reply)
+    verdicts = {geo_page.comparison_state(comparison) for comparison in reply.comparisons} - {"equal"}
     if verdicts == {"under way"}:
         sink.note("nothing is lost: changes are still in transit; run `dwctl geo sync --wait` to wait for them")
-    if any(one.missing for one in found.comparisons):
+    if any(comparison.missing for comparison in reply.comparisons):
         sink.note("run `dwctl geo sync --wait` to resend the missing versions")
     if verdicts:
         raise typer.Exit(Exit.FAILED)
@@ -155,21 +157,21 @@ def sync(
     began = time.monotonic()
     seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
     with admin(context) as client:
-        first = found = _compare(client, bucket, region, mend=True)
+        first = latest = _compare(client, bucket, region, mend=True)
         pause = max(WAIT_SECONDS_MIN, time.monotonic() - began)
-        if missing := sum(one.missing for one in first.comparisons):
+        if missing := sum(comparison.missing for comparison in first.comparisons):
             sink.note(f"missing versions being resent: {missing}")
-        while wait and (awaited := _awaited(found, first.began_unix_ms)):
+        while wait and (awaited := _describe_pending(latest, first.began_unix_ms)):
             if time.monotonic() - began >= seconds:
                 raise DeadlineExceeded(
                     "dwctl.not_in_sync", f"still waiting for {awaited}", hint="see `dwctl geo status`"
                 )
-            if found is first:
+            if latest is first:
                 sink.note(f"waiting for {awaited}")
             time.sleep(pause)
-            found = _compare(client, bucket, region, mend=True)
-    _print_comparisons(sink, found)
-    if any(one.trouble or one.refused or one.damaged for one in found.comparisons):
+            latest = _compare(client, bucket, region, mend=True)
+    _print_comparisons(sink, latest)
+    if any(comparison.trouble or comparison.refused or comparison.damaged for comparison in latest.comparisons):
         raise typer.Exit(Exit.FAILED)
 
 
@@ -204,72 +206,77 @@ def bandwidth(
     if rules:
         schedule = "" if rules == ["unlimited"] else "; ".join(rules)
         request = client.geo_pb.SetBandwidthRequest(region=region, schedule=schedule)
-        found = client.change(client.geo.SetBandwidth, request)
+        limits = client.change(client.geo.SetBandwidth, request)
     else:
-        found = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
-    sink.table(geo_page.limits(found), as_document(found))
+        limits = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
+    sink.table(geo_page.limits(limits), as_document(limits))
 
 
-def _ask_status(client: Client) -> geo_pb2.GeoStatusReply:
+def _fetch_status(client: Client) -> geo_pb2.GeoStatusReply:
     return client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest())
 
 
 def _compare(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
-    """Returns all slices as one reply, with one comparison for each bucket and region."""
+    """Compares the regions page by page, and merges the pages into one comparison per bucket and region."""
     call, method = (client.change, client.geo.SyncRegions) if mend else (client.ask, client.geo.VerifyRegions)
     request = client.geo_pb.CompareRegionsRequest(bucket=bucket, region=region)
-    found: dict[tuple[str, str], geo_pb2.BucketComparison] = {}
+    merged: dict[tuple[str, str], geo_pb2.BucketComparison] = {}
     began = 0
     while True:
         reply: geo_pb2.CompareRegionsReply = call(method, request, seconds=COMPARE_SECONDS)
         began, request.next = began or reply.began_unix_ms, reply.next
-        for one in reply.comparisons:
-            if (one.by_rules or not one.equal) and (earlier := found.get((one.bucket, one.region))) is not None:
-                _add(one, earlier)
-            found[one.bucket, one.region] = one
+        for part in reply.comparisons:
+            if (part.by_rules or not part.equal) and (earlier := merged.get((part.bucket, part.region))) is not None:
+                _merge_comparison(part, earlier)
+            merged[part.bucket, part.region] = part
         if not reply.next:
-            return type(reply)(comparisons=[found[pair] for pair in sorted(found)], began_unix_ms=began)
+            return type(reply)(comparisons=[merged[pair] for pair in sorted(merged)], began_unix_ms=began)
 
 
-def _add(one: geo_pb2.BucketComparison, earlier: geo_pb2.BucketComparison) -> None:
-    one.equal &= earlier.equal
-    one.under_way += earlier.under_way
-    one.missing += earlier.missing
-    one.refused += earlier.refused
-    one.damaged += earlier.damaged
-    one.oldest_unix_ms = min(filter(None, (one.oldest_unix_ms, earlier.oldest_unix_ms)), default=0)
-    one.differences.extend(earlier.differences)
-    one.differences.sort(key=lambda change: change.state == "under way")
-    del one.differences[DIFFERENCES_MAX:]
+def _merge_comparison(total: geo_pb2.BucketComparison, earlier: geo_pb2.BucketComparison) -> None:
+    total.equal &= earlier.equal
+    total.under_way += earlier.under_way
+    total.missing += earlier.missing
+    total.refused += earlier.refused
+    total.damaged += earlier.damaged
+    total.oldest_unix_ms = min(filter(None, (total.oldest_unix_ms, earlier.oldest_unix_ms)), default=0)
+    total.differences.extend(earlier.differences)
+    total.differences.sort(key=lambda change: change.state == "under way")
+    del total.differences[DIFFERENCES_MAX:]
 
 
-def _awaited(found: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
-    """Names the first thing to wait for. Later writes are none, or a busy bucket would never be done."""
-    for one in found.comparisons:
-        if one.trouble:
-            return f"region {one.region}: {one.trouble}"
-        if 0 < one.oldest_unix_ms <= began_unix_ms:
-            return f"changes to {one.bucket} in transit to or from {one.region}: {one.missing + one.under_way}"
+def _describe_pending(reply: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
+    """Describes the first thing that is not in sync, or returns an empty string.
+
+    Writes after `began_unix_ms` are ignored, because otherwise a busy bucket would never finish.
+    """
+    for pair in reply.comparisons:
+        if pair.trouble:
+            return f"region {pair.region}: {pair.trouble}"
+        if 0 < pair.oldest_unix_ms <= began_unix_ms:
+            return f"changes to {pair.bucket} in transit to or from {pair.region}: {pair.missing + pair.under_way}"
     return ""
 
 
-def _print_comparisons(sink: Output, found: geo_pb2.CompareRegionsReply) -> None:
-    equal = all(one.equal for one in found.comparisons)
-    document = {"equal": equal, "comparisons": [as_document(one) for one in found.comparisons]}
-    sink.table(geo_page.comparisons(found.comparisons), document)
-    differences = [change for one in found.comparisons for change in one.differences]
+def _print_comparisons(sink: Output, reply: geo_pb2.CompareRegionsReply) -> None:
+    equal = all(pair.equal for pair in reply.comparisons)
+    document = {"equal": equal, "comparisons": [as_document(pair) for pair in reply.comparisons]}
+    sink.table(geo_page.comparisons(reply.comparisons), document)
+    differences = [change for pair in reply.comparisons for change in pair.differences]
     if differences and not sink.as_json:
         print_line("")
-        sink.table(geo_page.changes("differences", sorted(differences, key=lambda one: (one.bucket, one.key))), {})
-    if any(one.by_rules for one in found.comparisons):
+        sink.table(
+            geo_page.changes("differences", sorted(differences, key=lambda change: (change.bucket, change.key))), {}
+        )
+    if any(pair.by_rules for pair in reply.comparisons):
         sink.note(
             "roots differ where replication rules exclude objects, so those buckets were compared version by version"
         )
-    if any(one.refused for one in found.comparisons):
+    if any(pair.refused for pair in reply.comparisons):
         sink.note("to see rejected changes, run `dwctl geo dead-letters list` in the sending region")
 
 
-def _print_some(sink: Output, rows: Table, found: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
-    sink.table(rows, as_document(found))
-    if found.more:
+def _print_truncated(sink: Output, rows: Table, reply: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
+    sink.table(rows, as_document(reply))
+    if reply.more:
         sink.note("more entries exist than are shown")

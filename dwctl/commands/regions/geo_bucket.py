@@ -1,4 +1,4 @@
-"""dwctl geo bucket: what a bucket asks of the federation."""
+"""dwctl geo bucket: shows and changes a bucket's cross-region replication settings."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ RPO_SECONDS_MAX = 365 * 24 * 3600
 
 
 class Survival(StrEnum):
-    """What a bucket must be able to lose."""
+    """The failure domain whose loss a bucket must survive."""
 
     REGION = "region"
 
@@ -53,20 +53,20 @@ def bucket(
     These are its regions, consistency, recovery point objective (RPO), read-through and redirects.
     """
     level = None if consistency is None else parse_consistency(consistency)
-    named = [] if regions is None or regions == "all" else [one.strip() for one in regions.split(",")]
+    requested = [] if regions is None or regions == "all" else [region.strip() for region in regions.split(",")]
     pb, service = client.bucket_regions_pb, client.bucket_regions
     info = client.ask(service.GetBucketRegions, pb.GetBucketRegionsRequest(bucket=name))
     before = set(info.regions)
-    if named and (left := ", ".join(sorted(before - set(named)))):
+    if requested and (left := ", ".join(sorted(before - set(requested)))):
         confirm(f"Stop serving {name} in {left}? Existing copies there stay on the devices.", yes=yes)
     if regions is not None and info.rules:
         confirm(f"Remove the replication rules of {name}? These regions will then receive the whole bucket.", yes=yes)
     if lost := ", ".join(relearn_without or ()):
         confirm(f"Continue without {lost}? If a voter has outdated disks, acknowledged writes can be lost.", yes=yes)
-    if lost or any(one is not None for one in (regions, level, survive, rpo, rpo_guard, read_through, redirect)):
+    if lost or any(option is not None for option in (regions, level, survive, rpo, rpo_guard, read_through, redirect)):
         request = pb.SetBucketRegionsRequest(
             bucket=name,
-            regions=named,
+            regions=requested,
             everywhere=regions == "all",
             consistency=level,
             survive_region=survive is not None,
@@ -78,7 +78,7 @@ def bucket(
             relearn_without=relearn_without,
         )
         info = client.change(service.SetBucketRegions, request)
-    sink.value(as_document(info), _description(info))
+    sink.value(as_document(info), _describe_settings(info))
     if set(info.regions) != before:
         sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
     if info.consistency == Consistency.QUORUM and info.quorum == len(info.regions) > 1:
@@ -95,7 +95,7 @@ def consistency(
     bucket(client, sink, name, consistency=level)
 
 
-def _description(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
+def _describe_settings(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
     quorum = f" ({info.quorum} of {len(info.regions)} regions)" if info.consistency == Consistency.QUORUM else ""
     growing = info.everywhere and not info.HasField("strong")
     lines = {
@@ -117,4 +117,4 @@ def _description(info: bucket_regions_pb2.BucketRegionsInfo) -> str:
             )
         if strong.state != "active":
             lines[strong.state] = f"writes are rejected until this completes ({strong.waits_for or 'shortly'})"
-    return "\n".join(f"{label:<13}{text}" for label, text in (*lines.items(), *(("rule", one) for one in info.rules)))
+    return "\n".join(f"{label:<13}{text}" for label, text in (*lines.items(), *(("rule", rule) for rule in info.rules)))

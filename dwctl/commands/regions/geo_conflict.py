@@ -1,4 +1,4 @@
-"""dwctl geo conflict: writes that lost against concurrent ones of other regions."""
+"""dwctl geo conflict: inspects and resolves concurrent writes from different regions."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ DryRunOption = Annotated[
 
 
 class Side(StrEnum):
-    """What can be fetched."""
+    """The side of a conflict to download."""
 
     CURRENT = "current"
     LOSER = "loser"
 
 
 class Choice(StrEnum):
-    """What can be kept."""
+    """What to keep when resolving a conflict."""
 
     CURRENT = "current"
     LOSER = "loser"
@@ -84,36 +84,38 @@ def list_(
     if not bucket:
         counts = client.ask(client.conflicts.CountConflicts, client.conflicts_pb.CountConflictsRequest())
         heads = ("bucket", Column(name="open", is_number=True), Column(name="size", is_number=True), "strategy")
-        counted = ((b.bucket, str(b.open), format_bytes(b.bytes), b.strategy) for b in counts.buckets)
-        sink.table(table("conflicts", heads, counted), as_document(counts))
+        count_rows = ((b.bucket, str(b.open), format_bytes(b.bytes), b.strategy) for b in counts.buckets)
+        sink.table(table("conflicts", heads, count_rows), as_document(counts))
         return
-    found = list(islice(_matching(client, bucket, prefix, region), limit + 1))
+    conflicts = list(islice(_list_conflicts(client, bucket, prefix, region), limit + 1))
     columns = ("key", "id", Column(name="current", rank=2), Column(name="loser", rank=1), "outlook")
-    rows = ((c.key, c.id, _in_a_cell(c.current), _in_a_cell(c.loser), _outlook(c)) for c in found[:limit])
-    document = {"conflicts": [as_document(one) for one in found[:limit]], "more": len(found) > limit}
+    rows = (
+        (c.key, c.id, _format_side(c.current), _format_side(c.loser), _format_outlook(c)) for c in conflicts[:limit]
+    )
+    document = {"conflicts": [as_document(conflict) for conflict in conflicts[:limit]], "more": len(conflicts) > limit}
     sink.table(table("conflicts", columns, rows), document)
-    if len(found) > limit:
+    if len(conflicts) > limit:
         sink.note("more conflicts exist; raise --limit, or filter with --prefix")
 
 
 @app.command(epilog="Example: dwctl geo conflict show photos 2026/index.json")
 def show(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument, id_: IdOption = "") -> None:
     """Show both sides of a conflict, and how their metadata and first bytes differ."""
-    found = _one(client, bucket, key, id_)
-    lines = [f"conflict {found.id} of {bucket}/{key}: {_outlook(found)}"]
-    sides = (("-", "current", found.current), ("+", "loser", found.loser))
+    conflict = _fetch_conflict(client, bucket, key, id_)
+    lines = [f"conflict {conflict.id} of {bucket}/{key}: {_format_outlook(conflict)}"]
+    sides = (("-", "current", conflict.current), ("+", "loser", conflict.loser))
     for sign, name, side in sides:
-        facts = (_in_a_cell(side), side.etag and f"etag {side.etag}", side.checksum)
+        facts = (_format_side(side), side.etag and f"etag {side.etag}", side.checksum)
         lines.append(f"{sign} {name:<8} {', '.join(filter(None, facts))}")
-    lines += ["", "metadata:" if found.differing else "metadata: identical"]
-    for name in found.differing:
+    lines += ["", "metadata:" if conflict.differing else "metadata: identical"]
+    for name in conflict.differing:
         lines += [f"{sign} {name}: {side.metadata[name]}" for sign, _, side in sides if name in side.metadata]
-    compared = difflib.ndiff(_preview(found.current), _preview(found.loser))
+    compared = difflib.ndiff(_format_preview(conflict.current), _format_preview(conflict.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
-    sink.value(as_document(found), "\n".join(map(visible, lines)))
-    which = f"{bucket} {shell_word(key)} --id {found.id} --seen {found.seen}"
+    sink.value(as_document(conflict), "\n".join(map(visible, lines)))
+    arguments = f"{bucket} {shell_word(key)} --id {conflict.id} --seen {conflict.seen}"
     sink.note(
-        f"next: dwctl geo conflict resolve {which} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
+        f"next: dwctl geo conflict resolve {arguments} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
     )
 
 
@@ -163,19 +165,21 @@ def resolve(
     if all_ == bool(key) or any((id_, seen) if all_ else (prefix, region)):
         hint = "--id and --seen require a key; --prefix and --region require --all"
         raise InvalidArgument("dwctl.conflict_filter", "specify either one key or --all", hint=hint)
-    found = (
-        list(islice(_matching(client, bucket, prefix, region), limit + 1)) if all_ else [_one(client, bucket, key, id_)]
+    conflicts = (
+        list(islice(_list_conflicts(client, bucket, prefix, region), limit + 1))
+        if all_
+        else [_fetch_conflict(client, bucket, key, id_)]
     )
-    found, more = found[:limit], len(found) > limit
-    if found and not dry_run:
-        confirm(f"{_QUESTIONS[keep]} in all regions, for {len(found)} of the conflicts in {bucket}?", yes=yes)
+    conflicts, more = conflicts[:limit], len(conflicts) > limit
+    if conflicts and not dry_run:
+        confirm(f"{_QUESTIONS[keep]} in all regions, for {len(conflicts)} of the conflicts in {bucket}?", yes=yes)
     requests = [
         client.conflicts_pb.ResolveConflictRequest(
-            bucket=bucket, key=one.key, id=one.id, seen=seen or one.seen, keep=keep.value, suffix=suffix, hook=hook
+            bucket=bucket, key=info.key, id=info.id, seen=seen or info.seen, keep=keep.value, suffix=suffix, hook=hook
         )
-        for one in found
+        for info in conflicts
     ]
-    _carry_out(client, sink, requests, bulk=all_, more=more, dry_run=dry_run)
+    _resolve_all(client, sink, requests, bulk=all_, more=more, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict replay photos 2026/index.json --prefix 2026/ --dry-run")
@@ -196,32 +200,40 @@ def replay(
     If the decision kept one region's side, that region's side is kept again, whether it is the current or the
     conflicting version. Keys that were written or deleted after their conflict are skipped.
     """
-    model = _decision(client, bucket, key, id_)
-    regions = {model.loser_region, model.current_region}
-    untouched = (one for one in _matching(client, bucket, prefix, "") if not one.overtaken)
-    found = list(islice((one for one in untouched if {one.loser.region, one.current.region} == regions), limit + 1))
-    favoured = {"current": model.current_region, "loser": model.loser_region}.get(model.kept)
-    suffix = "" if original_key(model.new_key) else model.new_key.removeprefix(key)
+    decision = _find_decision(client, bucket, key, id_)
+    regions = {decision.loser_region, decision.current_region}
+    untouched = (info for info in _list_conflicts(client, bucket, prefix, "") if not info.overtaken)
+    conflicts = list(
+        islice((info for info in untouched if {info.loser.region, info.current.region} == regions), limit + 1)
+    )
+    favoured = {"current": decision.current_region, "loser": decision.loser_region}.get(decision.kept)
+    suffix = "" if original_key(decision.new_key) else decision.new_key.removeprefix(key)
     requests = [
         client.conflicts_pb.ResolveConflictRequest(
-            bucket=bucket, key=one.key, id=one.id, seen=one.seen, keep=_like(model, one), suffix=suffix, hook=hook
+            bucket=bucket,
+            key=info.key,
+            id=info.id,
+            seen=info.seen,
+            keep=_repeat_choice(decision, info),
+            suffix=suffix,
+            hook=hook,
         )
-        for one in found[:limit]
+        for info in conflicts[:limit]
     ]
     if requests and not dry_run:
-        what = f"Keep only the version from region {favoured}" if favoured else _QUESTIONS[Choice(model.kept)]
-        confirm(f"{what} in all regions, for {len(requests)} of the conflicts in {bucket}?", yes=yes)
-    _carry_out(client, sink, requests, bulk=True, more=len(found) > limit, dry_run=dry_run)
+        action = f"Keep only the version from region {favoured}" if favoured else _QUESTIONS[Choice(decision.kept)]
+        confirm(f"{action} in all regions, for {len(requests)} of the conflicts in {bucket}?", yes=yes)
+    _resolve_all(client, sink, requests, bulk=True, more=len(conflicts) > limit, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict log photos")
 def log(client: Client, sink: Output, bucket: BucketArgument) -> None:
     """List recent conflict decisions made in this region, and who made them."""
     request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
-    found = client.ask(client.conflicts.ListConflictDecisions, request)
-    rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _kept(d)) for d in found.decisions)
+    reply = client.ask(client.conflicts.ListConflictDecisions, request)
+    rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _format_outcome(d)) for d in reply.decisions)
     columns = ("when", "who", "key", Column(name="id", rank=1), "decision")
-    sink.table(table("decisions", columns, rows), as_document(found))
+    sink.table(table("decisions", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl geo conflict strategy carts merge --hook shop/merge-carts")
@@ -241,69 +253,75 @@ def strategy(
     if name or hook or keep_days:
         confirm(f"Apply this strategy to all conflicts in {bucket}, including open ones?", yes=yes)
         request = messages.SetConflictStrategyRequest(bucket=bucket, strategy=name, hook=hook, keep_days=keep_days)
-        found = client.change(client.conflicts.SetConflictStrategy, request)
+        setting = client.change(client.conflicts.SetConflictStrategy, request)
     else:
-        found = client.ask(client.conflicts.GetConflictStrategy, messages.GetConflictStrategyRequest(bucket=bucket))
-    meaning = _MEANINGS.get(found.strategy, "").format(days=found.keep_days, hook=found.hook)
+        setting = client.ask(client.conflicts.GetConflictStrategy, messages.GetConflictStrategyRequest(bucket=bucket))
+    meaning = _MEANINGS.get(setting.strategy, "").format(days=setting.keep_days, hook=setting.hook)
     arbiter = (
-        f"region {found.arbiter} applies the strategy" if found.arbiter else "no active region can apply the strategy"
+        f"region {setting.arbiter} applies the strategy"
+        if setting.arbiter
+        else "no active region can apply the strategy"
     )
-    sink.value(as_document(found), f"{bucket}: {found.strategy}: {meaning}; {arbiter}")
+    sink.value(as_document(setting), f"{bucket}: {setting.strategy}: {meaning}; {arbiter}")
     if name in {Strategy.MERGE, Strategy.KEEP_ALL}:
         sink.note("a conflicting version is kept even if a client deletes it in a disconnected or lagging region")
     elif name is Strategy.MANUAL:
         sink.note("conflicting versions use space and count toward quotas until they are resolved")
 
 
-def _carry_out(
+def _resolve_all(
     client: Client, sink: Output, requests: list[pb.ResolveConflictRequest], *, bulk: bool, more: bool, dry_run: bool
 ) -> None:
-    """Resolves one conflict after another, and prints what became of each. In `bulk` it goes on past refusals."""
+    """Resolves the conflicts in order and prints each result. With `bulk`, it continues after rejections."""
     results: list[tuple[str, str, str]] = []
-    left = 0
+    rejected = 0
     for request in requests:
         result = f"would keep {request.keep}"
         try:
             if not dry_run:
-                result = _kept(client.change(client.conflicts.ResolveConflict, request))
+                result = _format_outcome(client.change(client.conflicts.ResolveConflict, request))
         except (Busy, Conflict, InvalidArgument, NotFound) as error:
             if not bulk:
                 raise
-            result, left = f"refused: {error.message}", left + 1
+            result, rejected = f"refused: {error.message}", rejected + 1
         results.append((request.key, request.id, result))
     columns = ("key", "id", "result")
-    document = {"conflicts": [dict(zip(columns, row, strict=True)) for row in results], "refused": left, "more": more}
+    document = {
+        "conflicts": [dict(zip(columns, row, strict=True)) for row in results],
+        "refused": rejected,
+        "more": more,
+    }
     sink.table(table("conflicts", columns, results), document)
     if not results:
         sink.note("no matching open conflicts")
     if more:
         sink.note("more conflicts remain; rerun the command, or raise --limit")
-    if left:
-        sink.note(f"{left} of {len(results)} were rejected; run `dwctl geo conflict show` to see their status")
+    if rejected:
+        sink.note(f"{rejected} of {len(results)} were rejected; run `dwctl geo conflict show` to see their status")
         raise typer.Exit(1)
 
 
-def _decision(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictOutcome:
+def _find_decision(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictOutcome:
     request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
-    for one in client.ask(client.conflicts.ListConflictDecisions, request).decisions:
-        if one.key == key and id_ in {"", one.id}:
-            return one
+    for decision in client.ask(client.conflicts.ListConflictDecisions, request).decisions:
+        if decision.key == key and id_ in {"", decision.id}:
+            return decision
     hint = f"run `dwctl geo conflict log {bucket}` in each region to find the one that made the decision"
     raise NotFound("dwctl.no_such_decision", "this region has no record of that decision", hint=hint)
 
 
-def _like(model: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
-    """Returns what to keep of a conflict between the model's regions, which may have changed sides."""
-    swapped = {"current": "loser", "loser": "current"}.get(model.kept, model.kept)
-    return model.kept if conflict.loser.region == model.loser_region else swapped
+def _repeat_choice(decision: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
+    """Returns the choice that repeats an earlier decision, even if the two regions have swapped sides."""
+    swapped = {"current": "loser", "loser": "current"}.get(decision.kept, decision.kept)
+    return decision.kept if conflict.loser.region == decision.loser_region else swapped
 
 
-def _one(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictInfo:
+def _fetch_conflict(client: Client, bucket: str, key: str, id_: str) -> pb.ConflictInfo:
     request = client.conflicts_pb.ShowConflictRequest(bucket=bucket, key=key, id=id_)
     return client.ask(client.conflicts.ShowConflict, request)
 
 
-def _matching(client: Client, bucket: str, prefix: str, region: str) -> Iterator[pb.ConflictInfo]:
+def _list_conflicts(client: Client, bucket: str, prefix: str, region: str) -> Iterator[pb.ConflictInfo]:
     after = ""
     while True:
         request = client.conflicts_pb.ListConflictsRequest(bucket=bucket, prefix=prefix, region=region, after=after)
@@ -314,20 +332,20 @@ def _matching(client: Client, bucket: str, prefix: str, region: str) -> Iterator
             return
 
 
-def _in_a_cell(side: pb.ConflictSide) -> str:
-    what = "deleted" if side.deleted else format_bytes(side.size)
-    return f"{side.region}, {when(side.written_unix_ms)}, {what}" if side.region else what
+def _format_side(side: pb.ConflictSide) -> str:
+    size = "deleted" if side.deleted else format_bytes(side.size)
+    return f"{side.region}, {when(side.written_unix_ms)}, {size}" if side.region else size
 
 
-def _outlook(conflict: pb.ConflictInfo) -> str:
+def _format_outlook(conflict: pb.ConflictInfo) -> str:
     return f"{conflict.outlook} {when(conflict.expires_unix_ms)}" if conflict.expires_unix_ms else conflict.outlook
 
 
-def _kept(outcome: pb.ConflictOutcome) -> str:
+def _format_outcome(outcome: pb.ConflictOutcome) -> str:
     return f"kept {outcome.kept}" + (f", saved the conflicting version as {outcome.new_key}" if outcome.new_key else "")
 
 
-def _preview(side: pb.ConflictSide) -> list[str]:
+def _format_preview(side: pb.ConflictSide) -> list[str]:
     if side.no_preview:
         return [f"({side.no_preview})"]
     text = side.preview.decode(errors="replace")

@@ -1,4 +1,4 @@
-"""dwctl region: the clusters of a federation."""
+"""dwctl region: manages the clusters that form a federation."""
 
 from __future__ import annotations
 
@@ -47,9 +47,9 @@ def init(
     """
     confirm(f"Create a new federation with this cluster as region {name}? This cannot be undone.", yes=yes)
     request = client.regions_pb.InitRegionRequest(name=name, endpoints=endpoints, priority=priority, untried=untried)
-    made = client.change(client.regions.InitRegion, request)
-    sink.value(as_document(made), f"{_in_a_line(made)}\nnext: dwctl region invite NAME")
-    _note_ignored(sink, made, endpoints)
+    region = client.change(client.regions.InitRegion, request)
+    sink.value(as_document(region), f"{_summarize_region(region)}\nnext: dwctl region invite NAME")
+    _note_ignored_endpoints(sink, region, endpoints)
 
 
 @app.command(epilog="Example: dwctl region invite us --minutes 30")
@@ -68,10 +68,10 @@ def invite(
     Keep it secret: it gives access to all keys and objects.
     """
     request = client.regions_pb.InviteRegionRequest(name=name, witness=witness, priority=priority, minutes=minutes)
-    made = client.change(client.regions.InviteRegion, request)
-    sink.value(as_document(made), made.token)
+    invitation = client.change(client.regions.InviteRegion, request)
+    sink.value(as_document(invitation), invitation.token)
     sink.note(
-        f"valid until {when(made.expires_unix_ms)}; next, on the new cluster: dwctl region join --token-file FILE"
+        f"valid until {when(invitation.expires_unix_ms)}; next, on the new cluster: dwctl region join --token-file FILE"
     )
 
 
@@ -97,19 +97,19 @@ def join(
             "--token-file", token_file, code="remote.secret_file", code_if_empty="token.malformed"
         )
         request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried)
-        made = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
-        _note_ignored(sink, made, endpoints)
-        if made.job:
-            job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=made.job))
+        region = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
+        _note_ignored_endpoints(sink, region, endpoints)
+        if region.job:
+            job = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=region.job))
             for line in (*job.lines, *job.estimates):
                 sink.note(line)
-        if made.job and wait:
-            ended = follow_job(client, sink, made.job)
+        if region.job and wait:
+            ended = follow_job(client, sink, region.job)
             if ended.state != "done":
                 concluded(ended, sink)
-            made.seeding = False
-    following = f"\nnext: dwctl job watch {made.job}" if made.seeding else ""
-    sink.value(as_document(made), f"{_in_a_line(made)}{following}")
+            region.seeding = False
+    advice = f"\nnext: dwctl job watch {region.job}" if region.seeding else ""
+    sink.value(as_document(region), f"{_summarize_region(region)}{advice}")
 
 
 @app.command(epilog="Example: dwctl region seed --dry-run --context us")
@@ -133,8 +133,8 @@ def secede(client: Client, sink: Output, yes: YesFlag = False) -> None:
         "Serve as a separate federation? Keys that other regions revoked after the removal will still work here.",
         yes=yes,
     )
-    made = client.change(client.regions.SecedeRegion, client.regions_pb.SecedeRegionRequest())
-    sink.value(as_document(made), f"{_in_a_line(made)}\nnext, to see whose keys work here: dwctl user list")
+    region = client.change(client.regions.SecedeRegion, client.regions_pb.SecedeRegionRequest())
+    sink.value(as_document(region), f"{_summarize_region(region)}\nnext, to see whose keys work here: dwctl user list")
 
 
 @app.command(epilog="Example: dwctl region believe 9f2c41d07be35a68c1d4e0b7a2f96c53")
@@ -153,14 +153,14 @@ def believe(
         raise InvalidArgument("dwctl.fingerprint", "the fingerprint must be 32 hexadecimal digits", hint=hint)
     confirm("If the witness is compromised, this gives it access to all keys and objects. Trust it?", yes=yes)
     request = client.regions_pb.BelieveRosterRequest(fingerprint=fingerprint)
-    found = client.change(client.regions.BelieveRoster, request)
-    sink.value(as_document(found), "\n".join(map(_in_a_line, found.regions)))
+    reply = client.change(client.regions.BelieveRoster, request)
+    sink.value(as_document(reply), "\n".join(map(_summarize_region, reply.regions)))
 
 
 @app.command("list", epilog="Example: dwctl region list --json")
 def list_(client: Client, sink: Output) -> None:
     """List regions and whether each is reachable from this one."""
-    found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
+    reply = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     columns = (
         "region",
         Column(name="state", is_state=True),
@@ -171,11 +171,19 @@ def list_(client: Client, sink: Output) -> None:
         "answers",
     )
     rows = (
-        (r.name, r.state, _role(r), str(r.priority), str(r.epoch), " ".join(r.endpoints), _answers(r))
-        for r in found.regions
+        (
+            r.name,
+            r.state,
+            _describe_role(r),
+            str(r.priority),
+            str(r.epoch),
+            " ".join(r.endpoints),
+            _describe_reachability(r),
+        )
+        for r in reply.regions
     )
-    sink.table(table("regions", columns, rows), as_document(found))
-    if not found.regions:
+    sink.table(table("regions", columns, rows), as_document(reply))
+    if not reply.regions:
         sink.note("this cluster is not in a federation; to create one, run `dwctl region init NAME`")
 
 
@@ -183,22 +191,22 @@ def list_(client: Client, sink: Output) -> None:
 def show(sink: Output, name: RegionArgument, context: ContextOption = None) -> None:
     """Show one region."""
     with admin(context) as client:
-        found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions
-    region = next((one for one in reversed(found) if one.name == name), None)
+        regions = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions
+    region = next((info for info in reversed(regions) if info.name == name), None)
     if region is None:
         raise NotFound("geo.no_such_region", f"region {name!r} not found", hint="run `dwctl region list`")
     facts = {
-        "role": _role(region),
+        "role": _describe_role(region),
         "cluster": region.cluster,
         "epoch": region.epoch,
         "priority": region.priority,
         "S3": region.s3_url or "-",
         "labels": ", ".join(region.labels) or "-",
         "authorities": ", ".join(region.authorities),
-        "responds": _answers(region),
+        "responds": _describe_reachability(region),
     }
     lines = (f"  {fact:<12} {value}" for fact, value in facts.items())
-    sink.value(as_document(region), "\n".join((_in_a_line(region), *lines)))
+    sink.value(as_document(region), "\n".join((_summarize_region(region), *lines)))
 
 
 @app.command("set", epilog="Example: dwctl region set us --priority 10 --label coast=east")
@@ -222,8 +230,8 @@ def set_(
     request = client.regions_pb.SetRegionRequest(
         name=name, endpoints=endpoints, priority=priority, labels=labels, s3_url=s3_url
     )
-    made = client.change(client.regions.SetRegion, request)
-    sink.value(as_document(made), _in_a_line(made))
+    region = client.change(client.regions.SetRegion, request)
+    sink.value(as_document(region), _summarize_region(region))
 
 
 @app.command(epilog="Example: dwctl region pause us --yes")
@@ -245,16 +253,16 @@ def resume(client: Client, sink: Output, name: RegionArgument) -> None:
 @app.command(epilog="Example: dwctl region accounts")
 def accounts(client: Client, sink: Output) -> None:
     """Check that all regions have the same users, keys and buckets. Also lists conflicting bucket names."""
-    found = client.ask(client.regions.ShowAccounts, client.regions_pb.ShowAccountsRequest())
+    reply = client.ask(client.regions.ShowAccounts, client.regions_pb.ShowAccountsRequest())
     differing = "some users, keys or buckets are still replicating"
     lines = [
         *(
             f"{r.region}: {r.trouble or ('users, keys and buckets are in sync' if r.equal else differing)}"
-            for r in found.regions
+            for r in reply.regions
         ),
-        *(f"bucket {b.bucket} of region {b.made_in}: {b.reason}" for b in found.buckets),
+        *(f"bucket {b.bucket} of region {b.made_in}: {b.reason}" for b in reply.buckets),
     ]
-    sink.value(as_document(found), "\n".join(lines) or "no other region shares accounts with this one")
+    sink.value(as_document(reply), "\n".join(lines) or "no other region shares accounts with this one")
 
 
 @app.command("merge-bucket", epilog="Example: dwctl region merge-bucket daily")
@@ -273,11 +281,11 @@ def merge_bucket(
     plan = client.ask(client.regions.MergeBucket, request(bucket=bucket, dry_run=True))
     lines = [
         (
-            f"objects in {one.owner}'s bucket {bucket} from region {one.made_in} move to {plan.owner}'s bucket in "
+            f"objects in {source.owner}'s bucket {bucket} from region {source.made_in} move to {plan.owner}'s bucket in "
             "this region"
         )
-        + (f"; differences: {', '.join(one.differences)}" if one.differences else "")
-        for one in plan.merged
+        + (f"; differences: {', '.join(source.differences)}" if source.differences else "")
+        for source in plan.merged
     ]
     lines.append("this region's policy and lifecycle rules will apply to them, and a former owner's notifications stop")
     lines.append("a key that was written or deleted in both buckets becomes a conflict, and the later change wins")
@@ -287,29 +295,29 @@ def merge_bucket(
     for line in lines:
         sink.note(line)
     confirm(f"Merge the buckets named {bucket}? This cannot be undone.", yes=yes)
-    made = client.change(client.regions.MergeBucket, request(bucket=bucket))
+    reply = client.change(client.regions.MergeBucket, request(bucket=bucket))
     sink.value(
-        as_document(made), f"merged the buckets named {bucket}; track object replication with `dwctl geo lag {bucket}`"
+        as_document(reply), f"merged the buckets named {bucket}; track object replication with `dwctl geo lag {bucket}`"
     )
 
 
 def _set_paused(client: Client, sink: Output, name: str, *, paused: bool) -> None:
-    made = client.change(client.regions.SetRegion, client.regions_pb.SetRegionRequest(name=name, paused=paused))
-    sink.value(as_document(made), _in_a_line(made))
+    region = client.change(client.regions.SetRegion, client.regions_pb.SetRegionRequest(name=name, paused=paused))
+    sink.value(as_document(region), _summarize_region(region))
 
 
-def _note_ignored(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:
+def _note_ignored_endpoints(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:
     if endpoints and set(endpoints) != set(region.endpoints):
         sink.note(
             f"this cluster is already a region, so its endpoints were not changed; see `dwctl region set {region.name}`"
         )
 
 
-def _in_a_line(region: regions_pb2.RegionInfo) -> str:
+def _summarize_region(region: regions_pb2.RegionInfo) -> str:
     return f"region {region.name} is {region.state}, at {', '.join(region.endpoints)}"
 
 
-def _role(region: regions_pb2.RegionInfo) -> str:
+def _describe_role(region: regions_pb2.RegionInfo) -> str:
     if region.state == "removed":
         return "-"
     if region.clients_go_to:
@@ -317,7 +325,7 @@ def _role(region: regions_pb2.RegionInfo) -> str:
     return "witness" if region.witness else "seeding" if region.seeding else "stores"
 
 
-def _answers(region: regions_pb2.RegionInfo) -> str:
+def _describe_reachability(region: regions_pb2.RegionInfo) -> str:
     if region.HasField("round_trip_seconds"):
         return f"in {format_duration(region.round_trip_seconds)}"
     return "this region" if region.own else region.trouble or "-"

@@ -1,4 +1,4 @@
-"""dwctl region health: how the regions see each other."""
+"""dwctl region health: shows each region's health as observed by the others."""
 
 from __future__ import annotations
 
@@ -30,33 +30,33 @@ def health(
     """
     if not watch:
         with admin(context) as client:
-            _print(sink, _ask(client))
+            _print(sink, _fetch_health(client))
         return
-    console, answers = sink.console(), follow(lambda: admin(context), _ask)
+    console, answers = sink.console(), follow(lambda: admin(context), _fetch_health)
     if console.is_terminal and not sink.as_json:
-        show(console, answers, lambda found, _height: _page(found, console.width))
+        show(console, answers, lambda reply, _height: _render_page(reply, console.width))
     for answer in reporting_errors(sink, answers):
         _print(sink, answer)
 
 
-def _ask(client: Client) -> ShowRegionHealthReply:
+def _fetch_health(client: Client) -> ShowRegionHealthReply:
     return client.ask(client.failovers.ShowRegionHealth, client.failover_pb.ShowRegionHealthRequest())
 
 
-def _print(sink: Output, found: ShowRegionHealthReply) -> None:
-    sink.table(_table(found), as_document(found))
-    for line in _findings(found):
+def _print(sink: Output, reply: ShowRegionHealthReply) -> None:
+    sink.table(_build_table(reply), as_document(reply))
+    for line in _list_findings(reply):
         sink.note(line)
 
 
-def _page(found: ShowRegionHealthReply, width: int) -> RenderableType:
+def _render_page(reply: ShowRegionHealthReply, width: int) -> RenderableType:
     from rich.console import Group
     from rich.text import Text
 
-    return Group(for_terminal(_table(found), width), *map(Text, _findings(found)))
+    return Group(for_terminal(_build_table(reply), width), *map(Text, _list_findings(reply)))
 
 
-def _table(found: ShowRegionHealthReply) -> Table:
+def _build_table(reply: ShowRegionHealthReply) -> Table:
     columns = (
         "region",
         Column(name="health", is_state=True),
@@ -65,22 +65,22 @@ def _table(found: ShowRegionHealthReply) -> Table:
         Column(name="behind", is_number=True, rank=1),
         Column(name="heard by", rank=2),
     )
-    return table("regions", columns, map(_row, found.regions))
+    return table("regions", columns, map(_format_row, reply.regions))
 
 
-def _row(region: RegionHealth) -> tuple[str, ...]:
-    lags = [one.lag_seconds for one in region.observations if one.HasField("lag_seconds") and not region.witness]
-    heard = [one for one in region.observations if one.HasField("round_trip_seconds")]
+def _format_row(region: RegionHealth) -> tuple[str, ...]:
+    lags = [probe.lag_seconds for probe in region.observations if probe.HasField("lag_seconds") and not region.witness]
+    answered = [probe for probe in region.observations if probe.HasField("round_trip_seconds")]
     clients = "witness" if region.witness else "served" if region.takes_writes else "read only"
     return (
         *(region.name, region.health, region.state),
         f"sent to {region.clients_go_to}" if region.clients_go_to else "once seeded" if region.seeding else clients,
         format_duration(max(lags)) if lags else "-",
-        ", ".join(f"{one.by} in {format_duration(one.round_trip_seconds)}" for one in heard) or "-",
+        ", ".join(f"{probe.by} in {format_duration(probe.round_trip_seconds)}" for probe in answered) or "-",
     )
 
 
-def _findings(found: ShowRegionHealthReply) -> list[str]:
-    lost = f"; unreachable: {', '.join(found.out_of_reach)}" if found.out_of_reach else ""
-    evidence = (f"{region.name}: {line}" for region in found.regions for line in region.evidence)
-    return [f"partition as seen from {found.seen_from}: {partition_in_words(found.partition)}{lost}", *evidence]
+def _list_findings(reply: ShowRegionHealthReply) -> list[str]:
+    lost = f"; unreachable: {', '.join(reply.out_of_reach)}" if reply.out_of_reach else ""
+    evidence = (f"{region.name}: {line}" for region in reply.regions for line in region.evidence)
+    return [f"partition as seen from {reply.seen_from}: {partition_in_words(reply.partition)}{lost}", *evidence]
