@@ -1,9 +1,8 @@
-"""Which cluster a command talks to: `--context`, then `DWCTL_CLUSTER`, then the current context, which the last
-`dwctl context use` or `dwctl dev up` chose.
+"""Selects the cluster for a command: `--context`, then `DWCTL_CLUSTER`, then the current context.
 
-A context is a cluster.json: addresses of nodes and where the operator's certificate lies. Contexts have names, kept as
-files `NAME.json` (each holding the path of a cluster.json) under `$XDG_CONFIG_HOME/dwctl/contexts`; the file `current`
-beside that folder names the one used by default.
+A context is a cluster.json with node addresses and the path of the operator's certificate. Each named context is a file
+`NAME.json` under `$XDG_CONFIG_HOME/dwctl/contexts` that points to a cluster.json. The file `current` beside that
+directory names the default, which `dwctl context use` and `dwctl dev up` set.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ class NodeEntry:
 
 @frozen
 class ClusterContext:
-    """A cluster.json, read."""
+    """A parsed cluster.json."""
 
     path: Path
     nodes: tuple[NodeEntry, ...]
@@ -46,17 +45,17 @@ class ClusterContext:
     key: Path
     document: Mapping[str, Any]
     token: Path | None = None
-    """The file of the token that this context calls with. Then it has neither certificate nor key."""
+    """The token file, if this context authenticates with a token instead of a certificate and key."""
 
     @property
     def recovery_epoch(self) -> int:
-        """The latest that was seen; nodes of an older one were left behind by a recovery."""
+        """The highest recovery epoch seen. Nodes with a lower epoch were excluded by a quorum recovery."""
         return int(self.document.get("recovery_epoch", 0))
 
     def reached_at(self, addresses: Iterable[str]) -> ClusterContext:
-        """The same cluster, whose nodes are looked for at `addresses` first."""
-        places = [NodeEntry(id="", name=at, grpc=at, s3="", admin="", data_dir="") for at in addresses]
-        return replace(self, nodes=(*places, *self.nodes))
+        """Returns a copy of this context that tries `addresses` first."""
+        entries = [NodeEntry(id="", name=address, grpc=address, s3="", admin="", data_dir="") for address in addresses]
+        return replace(self, nodes=(*entries, *self.nodes))
 
 
 def config_home() -> Path:
@@ -64,13 +63,13 @@ def config_home() -> Path:
 
 
 def state_home() -> Path:
-    """Returns where dwctl keeps what it remembers from one run to the next."""
+    """Returns the directory for state that dwctl keeps between runs."""
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "dwctl"
 
 
 def find_cluster(chosen: str | None) -> ClusterContext:
-    """The cluster meant by `--context` (a name or a path), the environment, or the current context."""
-    wanted = chosen or os.environ.get(CONTEXT_VARIABLE) or _current()
+    """Loads the cluster selected by `--context` (a name or a path), the environment, or the current context."""
+    wanted = chosen or os.environ.get(CONTEXT_VARIABLE) or _read_current_name()
     if not wanted:
         raise NotFound(
             "context.none",
@@ -85,7 +84,7 @@ def find_cluster(chosen: str | None) -> ClusterContext:
 
 def describe_override() -> str:
     """Returns a warning if the environment selects something other than the current context, else an empty text."""
-    wanted, current = os.environ.get(CONTEXT_VARIABLE), _current()
+    wanted, current = os.environ.get(CONTEXT_VARIABLE), _read_current_name()
     if not wanted or not current:
         return ""
     with suppress(DwError, OSError):
@@ -98,7 +97,7 @@ def describe_override() -> str:
 
 
 def resolve(wanted: str) -> Path:
-    """The cluster.json behind a path, a directory holding one, or a context name."""
+    """Returns the cluster.json path for a file, a directory or a context name. Raises NotFound."""
     path = Path(wanted)
     if path.is_dir():
         path /= "cluster.json"
@@ -106,7 +105,7 @@ def resolve(wanted: str) -> Path:
         return path
     named = config_home() / "contexts" / f"{wanted}.json"
     if "/" not in wanted and named.is_file():
-        return _target(named)
+        return _read_target(named)
     raise NotFound(
         "context.not_found",
         f"no context or cluster.json found at {wanted!r}",
@@ -115,7 +114,7 @@ def resolve(wanted: str) -> Path:
 
 
 def read_cluster(path: Path) -> ClusterContext:
-    """Parse a cluster.json. Raises InvalidArgument naming what is missing."""
+    """Parses a cluster.json. Raises NotFound if it is unreadable, and InvalidArgument if it is malformed."""
     try:
         document = json.loads(read_text(path))
         if "regions" in document:  # a development federation stands for its first region
@@ -159,15 +158,16 @@ def read_cluster(path: Path) -> ClusterContext:
 
 
 def learn(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0) -> bool:
-    """Add nodes that joined, addresses that changed and a later recovery epoch to the cluster.json: so that dwctl finds
-    the cluster when the nodes it began with are down, and passes over those a recovery left behind. Nothing is removed.
-    False when there was nothing new, or the file is not ours to write: then the next call learns it.
+    """Saves new nodes, changed addresses and a newer recovery epoch to cluster.json. Nothing is removed.
+
+    This lets dwctl reach the cluster when the original nodes are down, and skip nodes that a recovery excluded. Returns
+    False if nothing changed or the file cannot be updated now.
     """
     if context.token is not None:
-        found = ()  # nodes tell only the addresses that ask for certificates
+        found = ()  # nodes report only addresses that require client certificates
     rows = {row["id"]: dict(row) for row in context.document["nodes"]}
     if "" in rows:
-        return False  # a development cluster in the making: `dev up` writes this file
+        return False  # a development cluster is being created: `dev up` writes this file
     for node in found:
         known = rows.setdefault(node.id, {"id": node.id, "data_dir": ""})
         fields = {"name": node.name, "grpc": node.grpc, "s3": node.s3, "admin": node.admin}
@@ -185,11 +185,12 @@ def learn(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch
 
 
 def remember(name: str, cluster: Path) -> str:
-    """Store `cluster` as context `name` and make it the current one. A name that another cluster has, whose files are
-    still there, is left to it: then with a number. Returns the name it got.
+    """Saves `cluster` as the current context and returns its name.
+
+    Appends a number to `name` if another existing cluster already uses it.
     """
     home = config_home()
-    name = _free_name(name, cluster)
+    name = _choose_free_name(name, cluster)
     try:
         (home / "contexts").mkdir(parents=True, exist_ok=True)
         write_whole(home / "contexts" / f"{name}.json", json.dumps({"cluster": str(cluster.resolve())}) + "\n")
@@ -205,7 +206,7 @@ def remember(name: str, cluster: Path) -> str:
     return name
 
 
-def _free_name(name: str, cluster: Path) -> str:
+def _choose_free_name(name: str, cluster: Path) -> str:
     wanted, number = name, 2
     while not _is_free(wanted, cluster):
         wanted, number = f"{name}-{number}", number + 1
@@ -214,50 +215,50 @@ def _free_name(name: str, cluster: Path) -> str:
 
 def _is_free(name: str, cluster: Path) -> bool:
     try:
-        target = _target(config_home() / "contexts" / f"{name}.json")
+        target = _read_target(config_home() / "contexts" / f"{name}.json")
     except InvalidArgument:
         return True
     return target == cluster.resolve() or not target.exists()
 
 
 def forget(cluster: Path) -> None:
-    """Remove the contexts that point at `cluster`."""
-    for file in _files():
+    """Removes the contexts that point at `cluster`."""
+    for file in _list_context_files():
         try:
-            found = _target(file) == cluster.resolve()
+            matches = _read_target(file) == cluster.resolve()
         except InvalidArgument:
-            continue  # of no use, but perhaps not ours to remove
-        if found:
+            continue  # damaged, but it may belong to another cluster
+        if matches:
             forget_name(file.stem)
 
 
 def forget_name(name: str) -> None:
-    """Remove one context; when it was the current one, there is none."""
+    """Removes a context. If it was the current context, none is selected afterward."""
     home = config_home()
     (home / "contexts" / f"{name}.json").unlink(missing_ok=True)
-    if _current() == name:
+    if _read_current_name() == name:
         (home / "current").unlink(missing_ok=True)
 
 
 def contexts() -> dict[str, tuple[str, bool]]:
-    """Name to (cluster.json, whether it is the current one)."""
-    current = _current()
-    return {file.stem: (str(_target(file)), file.stem == current) for file in _files()}
+    """Maps each context name to its cluster.json path and whether it is current."""
+    current = _read_current_name()
+    return {file.stem: (str(_read_target(file)), file.stem == current) for file in _list_context_files()}
 
 
-def _files() -> list[Path]:
+def _list_context_files() -> list[Path]:
     return sorted((config_home() / "contexts").glob("*.json"))
 
 
-def _current() -> str:
+def _read_current_name() -> str:
     try:
         return read_text(config_home() / "current").strip()
     except OSError:
         return ""
 
 
-def _target(file: Path) -> Path:
-    """The cluster.json a context names. Raises InvalidArgument when its file is damaged."""
+def _read_target(file: Path) -> Path:
+    """Returns the cluster.json path stored in a context file. Raises InvalidArgument if the file is damaged."""
     try:
         return Path(json.loads(read_text(file))["cluster"])
     except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:

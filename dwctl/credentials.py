@@ -79,22 +79,22 @@ def read_credentials(context: ClusterContext) -> Credentials:
         )
     authority_pem, certificate_pem = _read(context.authority), _read(context.certificate)
     key_pem = _read(context.key, private=True)
-    authorities = _certificates(context.authority, authority_pem)
-    certificate = _certificates(context.certificate, certificate_pem)[0]
-    key = _private_key(context.key, key_pem)
+    authorities = _parse_certificates(context.authority, authority_pem)
+    certificate = _parse_certificates(context.certificate, certificate_pem)[0]
+    key = _parse_private_key(context.key, key_pem)
     if not isinstance(key, ec.EllipticCurvePrivateKey) or key.public_key() != certificate.public_key():
         raise Unauthenticated(
             "context.key_mismatch",
             f"the private key {context.key} does not match the certificate {context.certificate}",
             hint=f"restore the matching key and certificate, or {ANEW}",
         )
-    issuer = _issuer(certificate, authorities)
+    issuer = _find_issuer(certificate, authorities)
     cluster, name = identity_of(certificate, "operator") or ("", "")
     if issuer is None:
         raise Unauthenticated(
             "context.wrong_authority",
             f"{context.certificate} was not issued by the CA in {context.authority}: it belongs to "
-            + (f"cluster {cluster}" if cluster and cluster not in _named(authorities) else "another CA"),
+            + (f"cluster {cluster}" if cluster and cluster not in _join_subjects(authorities) else "another CA"),
             hint=f"use the certificate that belongs to this context, or {ANEW}",
         )
     if not name:
@@ -106,8 +106,8 @@ def read_credentials(context: ClusterContext) -> Credentials:
     return Credentials(
         cluster_id=cluster,
         name=name,
-        begins_unix_ms=_ms(certificate.not_valid_before_utc),
-        ends_unix_ms=min(_ms(certificate.not_valid_after_utc), _ms(issuer.not_valid_after_utc)),
+        begins_unix_ms=_to_unix_ms(certificate.not_valid_before_utc),
+        ends_unix_ms=min(_to_unix_ms(certificate.not_valid_after_utc), _to_unix_ms(issuer.not_valid_after_utc)),
         is_of_present_authority=issuer == authorities[0],
         authority=authority_pem,
         certificate=certificate_pem,
@@ -118,20 +118,20 @@ def read_credentials(context: ClusterContext) -> Credentials:
 def read_authority(path: Path) -> bytes:
     """Returns the certificates (PEM) in the file. Raises InvalidArgument."""
     content = _read(path)
-    _certificates(path, content)
+    _parse_certificates(path, content)
     return content
 
 
 def read_token(path: Path) -> str:
     """Returns the secret in the file. Raises InvalidArgument, and PermissionDenied where others can read it."""
-    word = _read(path, private=True).decode().strip()
-    if not re.fullmatch(r"dwt_[a-z2-7]+_[A-Za-z0-9]+", word):
+    token = _read(path, private=True).decode().strip()
+    if not re.fullmatch(r"dwt_[a-z2-7]+_[A-Za-z0-9]+", token):
         raise InvalidArgument(
             "context.no_token",
             "this is not a valid token secret",
             hint="run `dwctl context login` with the secret that `dwctl token create` printed",
         )
-    return word
+    return token
 
 
 def check_dates(credentials: Credentials, now_ms: int) -> None:
@@ -169,10 +169,10 @@ def is_issued_by(certificate: x509.Certificate, authority_pem: bytes) -> bool:
     """Returns whether one of the authorities in `authority_pem` signed the certificate."""
     from cryptography import x509
 
-    return _issuer(certificate, x509.load_pem_x509_certificates(authority_pem)) is not None
+    return _find_issuer(certificate, x509.load_pem_x509_certificates(authority_pem)) is not None
 
 
-def _issuer(certificate: x509.Certificate, authorities: list[x509.Certificate]) -> x509.Certificate | None:
+def _find_issuer(certificate: x509.Certificate, authorities: list[x509.Certificate]) -> x509.Certificate | None:
     from cryptography.exceptions import InvalidSignature
 
     for authority in authorities:
@@ -184,45 +184,45 @@ def _issuer(certificate: x509.Certificate, authorities: list[x509.Certificate]) 
     return None
 
 
-def _named(authorities: list[x509.Certificate]) -> str:
+def _join_subjects(authorities: list[x509.Certificate]) -> str:
     return " ".join(authority.subject.rfc4514_string() for authority in authorities)
 
 
-def _ms(moment: datetime) -> int:
+def _to_unix_ms(moment: datetime) -> int:
     return int(moment.timestamp() * 1000)
 
 
-def _certificates(path: Path, content: bytes) -> list[x509.Certificate]:
+def _parse_certificates(path: Path, content: bytes) -> list[x509.Certificate]:
     from cryptography import x509
 
     try:
-        found = x509.load_pem_x509_certificates(content)
+        certificates = x509.load_pem_x509_certificates(content)
     except ValueError as error:
-        raise _malformed(path, content, "certificate") from error
-    if not found:
-        raise _malformed(path, content, "certificate")
-    return found
+        raise _make_malformed_error(path, content, "certificate") from error
+    if not certificates:
+        raise _make_malformed_error(path, content, "certificate")
+    return certificates
 
 
-def _private_key(path: Path, content: bytes) -> object:
+def _parse_private_key(path: Path, content: bytes) -> object:
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     try:
         return load_pem_private_key(content, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise _malformed(path, content, "private key") from error
+        raise _make_malformed_error(path, content, "private key") from error
 
 
-def _malformed(path: Path, content: bytes, what: str) -> DwError:
+def _make_malformed_error(path: Path, content: bytes, what: str) -> DwError:
     if not content.strip():
-        found = "is empty"
+        problem = "is empty"
     elif b"-----BEGIN" in content and b"-----END" not in content:
-        found = f"is truncated: the end of the {what} is missing"
+        problem = f"is truncated: the end of the {what} is missing"
     else:
-        found = f"contains no valid PEM {what}"
+        problem = f"contains no valid PEM {what}"
     return InvalidArgument(
-        "context.file_damaged", f"{path} {found}", hint=f"restore the file from a copy, or {ANEW}", path=str(path)
+        "context.file_damaged", f"{path} {problem}", hint=f"restore the file from a copy, or {ANEW}", path=str(path)
     )
 
 

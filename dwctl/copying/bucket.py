@@ -1,4 +1,4 @@
-"""What a copy asks of its bucket in either direction: listings, and whether a file is the same as an object."""
+"""Lists a bucket and compares files with objects, for both uploads and downloads."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ class Bucket:
         after, more = "", True
         while more:
             page = self._list(after)
-            yield from map(_listed, page.objects)
+            yield from map(_to_listed, page.objects)
             after, more = page.next_after, page.truncated
 
     def find(self, key: str) -> Listed | None:
-        """Looks a key up in the listing, which it reads along. One thread asks, for keys in rising order."""
+        """Looks up a key, fetching listing pages as needed. Call it from one thread, with keys in ascending order."""
         while self._more and key > self._after:  # code points sort as their UTF-8 does
             page = self._list(max(self._after, key[:-1]))
-            self._page = {one.key: _listed(one) for one in page.objects}
+            self._page = {entry.key: _to_listed(entry) for entry in page.objects}
             self._after, self._more = page.next_after, page.truncated
         return self._page.get(key)
 
@@ -50,32 +50,32 @@ class Bucket:
         """Returns the sizes of the object's parts, or None where its etag cannot be computed from its bytes."""
         if "-" not in listed.etag:
             return ()
-        found = self.nodes.insist(
+        reply = self.nodes.insist(
             lambda client: client.ask(
                 client.bulk.GetPartSizes,
                 client.bulk_pb.GetPartSizesRequest(bucket=self.name, key=listed.key, etag=listed.etag),
                 seconds=None,
             )
         )
-        return tuple(found.sizes) or None
+        return tuple(reply.sizes) or None
 
     def is_same(self, file: BinaryIO, listed: Listed) -> bool:
-        """Reads the whole file if the sizes agree. Times are never trusted."""
+        """Returns whether the file has the object's size and ETag. Modification times are ignored."""
         if os.fstat(file.fileno()).st_size != listed.size:
             return False
         parts = self.parts_of(listed)
         return parts is not None and file_etag(file, listed.size, parts, lambda _: self.nodes.go_on()) == listed.etag
 
     def _list(self, after: str) -> admin_pb2.ListObjectsReply:
-        found: admin_pb2.ListObjectsReply = self.nodes.insist(
+        page: admin_pb2.ListObjectsReply = self.nodes.insist(
             lambda client: client.ask(
                 client.stub.ListObjects,
                 client.pb.ListObjectsRequest(bucket=self.name, prefix=self.prefix, after=after),
                 seconds=None,
             )
         )
-        return found
+        return page
 
 
-def _listed(one: admin_pb2.Object) -> Listed:
-    return Listed(key=one.key, size=one.size, etag=one.etag, modified_unix_ms=one.modified_unix_ms)
+def _to_listed(entry: admin_pb2.Object) -> Listed:
+    return Listed(key=entry.key, size=entry.size, etag=entry.etag, modified_unix_ms=entry.modified_unix_ms)

@@ -1,7 +1,7 @@
 """Copies objects into a directory.
 
-Invariant: a file gets its name only once all its bytes are there and fit the object's etag. Until then it is a hidden
-partial file beside that name. The next run goes on with a large one.
+Invariant: a file gets its final name only after it is complete and matches the object's ETag. Until then it is a hidden
+partial file in the same directory. The next run resumes large partial files.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import bulk_pb2
 
 RANGE_BYTES = 64 * MIB
-"""One call reads so much, so that each has a deadline and tries of its own."""
+"""The bytes read per call, so that each range has its own deadline and retries."""
 
 
 @frozen
 class Download:
-    """Implements `Direction`. With `only`, it copies that item alone."""
+    """The `Direction` from a bucket to a directory. If `only` is set, just that item is copied."""
 
     tree: Tree
     bucket: Bucket
@@ -60,32 +60,32 @@ class Download:
             with self.tally.of_one(item.path):
                 if item.path.endswith("/") and not item.size:
                     self._make_directory(item.path.removesuffix("/"))
-                elif self._is_due(item):
+                elif self._needs_copy(item):
                     due.append(item)
         if due:
             self.bucket.nodes.insist(partial(self._get_batch, due))
 
     def copy_large(self, item: Item, meter: Meter) -> None:
-        if not self._is_due(item):
+        if not self._needs_copy(item):
             return
-        listed = _listed(item)
+        listed = _require_listed(item)
         parts = self.bucket.parts_of(listed)
-        with self._partial(item, keep=True) as file:
-            # What an earlier run left may be of another object. Only the etag can tell, at the end.
+        with self._open_partial(item, keep=True) as file:
+            # A leftover partial file may belong to another object. Only the final ETag check detects that.
             if parts is None or file.seek(0, os.SEEK_END) > item.size:
                 file.truncate(0)
             resumed = file.seek(0, os.SEEK_END) > 0
             for last in (False, True) if resumed else (True,):
                 while file.seek(0, os.SEEK_END) < item.size:
-                    self.bucket.nodes.insist(partial(self._read_on, file, listed, meter))
-                if self._fits(file, listed, parts):
+                    self.bucket.nodes.insist(partial(self._read_next_range, file, listed, meter))
+                if self._matches_object(file, listed, parts):
                     break
                 file.truncate(0)
                 if last:
-                    raise _damaged()
+                    raise _make_corrupt_error()
 
     def finish(self) -> None:
-        """Covers unchanged files too, which an interrupted run may have left unsynced."""
+        """Syncs the files to disk, including unchanged files that an interrupted run may have left unsynced."""
         if not self.dry_run:
             with self.tally.of_one("."):
                 if self.only is None:
@@ -94,15 +94,15 @@ class Download:
                     self.tree.sync_file(self.only.path)
 
     def _make_directory(self, path: str) -> None:
-        """An empty object whose key ends in a slash stands for a directory."""
+        """Creates the directory represented by an empty object whose key ends in a slash."""
         names_of(path)
         if not self.dry_run:
             with self.tree.directory(path, make=True):
                 pass
 
-    def _is_due(self, item: Item) -> bool:
+    def _needs_copy(self, item: Item) -> bool:
         with suppress(FileNotFoundError), self.tree.read(item.path) as file:
-            if self.bucket.is_same(file, _listed(item)):
+            if self.bucket.is_same(file, _require_listed(item)):
                 self.tally.count_same()
                 return False
         if self.dry_run:
@@ -112,20 +112,20 @@ class Download:
     def _get_batch(self, due: list[Item], client: AdminClient) -> None:
         request = client.bulk_pb.GetObjectsRequest(bucket=self.bucket.name)
         for item in due:
-            request.objects.add(key=item.key, etag=_listed(item).etag, size=item.size)
+            request.objects.add(key=item.key, etag=_require_listed(item).etag, size=item.size)
         reply = client.ask(client.bulk.GetObjects, request, seconds=None)
         settle(due, reply.results, self.tally, self._write)
 
     def _write(self, item: Item, result: bulk_pb2.BulkResult) -> None:
-        listed = _listed(item)
+        listed = _require_listed(item)
         parts = self.bucket.parts_of(listed)
-        with self._partial(item, keep=False) as file:
+        with self._open_partial(item, keep=False) as file:
             file.truncate(0)
             file.write(result.data)
-            if not self._fits(file, listed, parts):
-                raise _damaged()
+            if not self._matches_object(file, listed, parts):
+                raise _make_corrupt_error()
 
-    def _read_on(self, file: BinaryIO, listed: Listed, meter: Meter, client: AdminClient) -> None:
+    def _read_next_range(self, file: BinaryIO, listed: Listed, meter: Meter, client: AdminClient) -> None:
         start = file.seek(0, os.SEEK_END)
         end = min(listed.size, start + RANGE_BYTES)
         if start >= end:
@@ -138,17 +138,17 @@ class Download:
             meter.reach(file.tell())
             self.bucket.nodes.go_on()
         if file.tell() != end:
-            raise _damaged()
+            raise _make_corrupt_error()
 
-    def _fits(self, file: BinaryIO, listed: Listed, parts: Sequence[int] | None) -> bool:
+    def _matches_object(self, file: BinaryIO, listed: Listed, parts: Sequence[int] | None) -> bool:
         file.flush()
         if file.seek(0, os.SEEK_END) != listed.size:
             return False
         return parts is None or file_etag(file, listed.size, parts, lambda _: self.bucket.nodes.go_on()) == listed.etag
 
     @contextmanager
-    def _partial(self, item: Item, *, keep: bool) -> Iterator[BinaryIO]:
-        """Opens the item's partial file, and gives it the item's name afterwards. `keep` leaves it if that fails."""
+    def _open_partial(self, item: Item, *, keep: bool) -> Iterator[BinaryIO]:
+        """Opens the item's partial file and renames it on success. With `keep`, partial data survives a failure."""
         *parents, name = names_of(item.path)
         hidden = partial_name(name)
         with (
@@ -157,12 +157,12 @@ class Download:
         ):
             _lock(file, parent, hidden)
             try:
-                mode = _permissions(parent, name)
-                _permit(file, mode, also=stat.S_IRUSR | stat.S_IWUSR)  # the next run may have to go on with it
+                mode = _read_mode(parent, name)
+                _set_mode(file, mode, also=stat.S_IRUSR | stat.S_IWUSR)  # the next run may resume it
                 yield file
                 file.flush()
-                _permit(file, mode)
-                modified_ns = _listed(item).modified_unix_ms * 1_000_000
+                _set_mode(file, mode)
+                modified_ns = _require_listed(item).modified_unix_ms * 1_000_000
                 os.utime(file.fileno(), ns=(modified_ns, modified_ns))
                 if keep or mode is not None:  # a power loss must not leave an empty file in the place of a good one
                     os.fsync(file.fileno())
@@ -175,7 +175,7 @@ class Download:
 
 
 def _lock(file: BinaryIO, parent: int, name: str) -> None:
-    """Raises Conflict unless the open file is this process's alone, and is known by that name and no other."""
+    """Locks the file exclusively. Raises Conflict if it is already locked, was renamed, or has other hard links."""
     with suppress(BlockingIOError, FileNotFoundError):
         fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         held = os.fstat(file.fileno())
@@ -184,24 +184,24 @@ def _lock(file: BinaryIO, parent: int, name: str) -> None:
     raise Conflict("dwctl.file_busy", "another copy command is writing this file")
 
 
-def _permissions(parent: int, name: str) -> int | None:
-    """Returns those of the file that is to be replaced, so that a private one stays private."""
+def _read_mode(parent: int, name: str) -> int | None:
+    """Returns the mode of the file being replaced, if any, so that a private file stays private."""
     with suppress(FileNotFoundError):
         return os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode & 0o777
     return None
 
 
-def _permit(file: BinaryIO, mode: int | None, *, also: int = 0) -> None:
+def _set_mode(file: BinaryIO, mode: int | None, *, also: int = 0) -> None:
     if mode is not None:
         with suppress(PermissionError):  # some file systems keep no permissions
             os.fchmod(file.fileno(), mode | also)
 
 
-def _listed(item: Item) -> Listed:
+def _require_listed(item: Item) -> Listed:
     if item.listed is None:
         raise InvariantViolation("downloading an object that was not listed")
     return item.listed
 
 
-def _damaged() -> Corrupt:
+def _make_corrupt_error() -> Corrupt:
     return Corrupt("dwctl.transfer_damaged", "the downloaded data does not match the ETag")

@@ -1,4 +1,4 @@
-"""The etag that a file would have as an object: its MD5, or the MD5 of its parts' MD5s and their number."""
+"""Computes a file's S3 ETag: its MD5, or for multipart objects the MD5 of the part MD5s plus the part count."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import BinaryIO
 from dwd.base.limits import CHUNK_BYTES
 
 Heard = Callable[[int], None]
-"""Is told the size of each piece that was read. It may raise to end the reading."""
+"""A callback that receives the size of each chunk read. It may raise to abort."""
 
 
 def md5_of(data: bytes) -> str:
@@ -18,7 +18,7 @@ def md5_of(data: bytes) -> str:
 
 
 def chunks_of(file: BinaryIO, start: int, size: int) -> Iterator[bytes]:
-    """Yields a range of the file, or less if the file ends before. It keeps no position, since two threads may read."""
+    """Yields a byte range, stopping early at end of file. It uses pread, because two threads may share the file."""
     while size and (chunk := os.pread(file.fileno(), min(size, CHUNK_BYTES), start)):
         start, size = start + len(chunk), size - len(chunk)
         yield chunk
@@ -33,7 +33,7 @@ def range_etag(file: BinaryIO, start: int, size: int, heard: Heard) -> str:
 
 
 def file_etag(file: BinaryIO, size: int, parts: Sequence[int], heard: Heard) -> str:
-    """`parts` are the sizes of the parts. An object that was put at once has none."""
+    """Returns the file's ETag for the given part sizes. `parts` is empty for a single-part object."""
     if not parts:
         return range_etag(file, 0, size, heard)
     digests, start = b"", 0

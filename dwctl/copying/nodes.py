@@ -1,4 +1,4 @@
-"""The connections of a copy. Each thread has its own, to a node of its own, and tries another when a call fails."""
+"""Gives each copy thread its own node connection, and switches nodes when a call fails."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 A = TypeVar("A")
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
-"""Seconds between the tries of one call. Together they outlast an election."""
+"""The backoff in seconds between retries. The total is longer than a leader election."""
 CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 64 * KIB
 
@@ -29,11 +29,14 @@ def seconds_for(size: int) -> float:
 
 
 class Stopped(Exception):
-    """The copy ends, and this thread's work with it."""
+    """Raised in a worker thread when the copy is stopping."""
 
 
 class Nodes:
-    """`first` stays its owner's. It serves all threads where the context names no other node."""
+    """A pool with one connection per thread.
+
+    The caller still owns `first`. All threads share it if the context has only one node.
+    """
 
     def __init__(self, first: AdminClient) -> None:
         self._first = first
@@ -43,24 +46,24 @@ class Nodes:
         self._held: dict[int, tuple[AdminClient, ExitStack]] = {}
 
     def insist(self, act: Callable[[AdminClient], A]) -> A:
-        """Calls `act` until it works, or fails for good. It must be harmless when done twice. Raises Stopped too."""
+        """Calls `act`, which must be idempotent, and retries transient errors. Raises its last error, or Stopped."""
         for pause in PAUSES:
             try:
-                return act(self._client())
+                return act(self._get_client())
             except DwError as error:
                 if not error.retryable:
                     raise
                 self._drop(threading.get_ident())
             self._stopping.wait(pause)
-        return act(self._client())
+        return act(self._get_client())
 
     def go_on(self) -> None:
-        """Raises Stopped once the copy ends."""
+        """Raises Stopped if the copy is stopping."""
         if self._stopping.is_set():
             raise Stopped
 
     def stop(self) -> None:
-        """Refuses new calls, and has streams end at their next chunk."""
+        """Rejects new calls and makes streams stop at their next chunk."""
         self._stopping.set()
 
     def close(self) -> None:
@@ -68,7 +71,7 @@ class Nodes:
         for thread in list(self._held):
             self._drop(thread)
 
-    def _client(self) -> AdminClient:
+    def _get_client(self) -> AdminClient:
         from dwctl.client import connect
 
         self.go_on()
@@ -77,10 +80,10 @@ class Nodes:
             return self._first
         if thread not in self._held:
             with self._lock:  # connecting may write down which authorities the cluster trusts
-                at, stack = next(self._turn) % len(cluster.nodes), ExitStack()
-                turned = replace(cluster, nodes=cluster.nodes[at:] + cluster.nodes[:at])
+                index, stack = next(self._turn) % len(cluster.nodes), ExitStack()
+                rotated = replace(cluster, nodes=cluster.nodes[index:] + cluster.nodes[:index])
                 try:
-                    self._held[thread] = (stack.enter_context(connect(turned)), stack)
+                    self._held[thread] = (stack.enter_context(connect(rotated)), stack)
                 except Unavailable:  # the other threads may fill the link, so that no handshake ends in time
                     self._held[thread] = (self._first, stack)
         return self._held[thread][0]

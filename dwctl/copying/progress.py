@@ -13,8 +13,8 @@ from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFoun
 NAMED_MAX = 10
 TROUBLES_MAX = 1_000
 """This many failures suggest a common cause, and end the copy."""
-_OF_ONE_FILE = (Conflict, Corrupt, InvalidArgument, NotFound, PermissionDenied)
-_OF_ALL = frozenset({"objects.no_such_bucket", "remote.no_such_bucket", "access.role"})
+_PER_FILE_ERRORS = (Conflict, Corrupt, InvalidArgument, NotFound, PermissionDenied)
+_FATAL_CODES = frozenset({"objects.no_such_bucket", "remote.no_such_bucket", "access.role"})
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS})
 
 
@@ -45,7 +45,7 @@ class CopyProgress:
             self.skipped += 1
 
     def count_failed(self, name: str, why: str) -> None:
-        """Raises DwError past TROUBLES_MAX."""
+        """Records a failed file. Raises DwError after more than TROUBLES_MAX failures."""
         with self._lock:
             self.failed += 1
             if len(self.troubles) < NAMED_MAX:
@@ -55,7 +55,7 @@ class CopyProgress:
 
     @contextmanager
     def of_one(self, name: str) -> Iterator[None]:
-        """Counts a failure that concerns this file alone, and lets the copy go on. Raises all others."""
+        """Records and suppresses errors that affect only this file. All other errors propagate."""
         try:
             yield
         except OSError as error:
@@ -66,8 +66,8 @@ class CopyProgress:
                     hint="free some disk space, then run the same command again",
                 ) from error
             self.count_failed(name, reason(error))
-        except _OF_ONE_FILE as error:
-            if error.code in _OF_ALL:
+        except _PER_FILE_ERRORS as error:
+            if error.code in _FATAL_CODES:
                 raise
             self.count_failed(name, error.message)
 

@@ -1,6 +1,6 @@
-"""Runs a copy: small files go in batches and large ones alone, several of them side by side.
+"""Runs a copy in parallel, sending small files in batches and large files individually.
 
-Nothing is kept between two runs but what was copied. A second run compares, and so goes on where the first one ended.
+No progress state is saved. A second run compares both sides, and so resumes where the first stopped.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ class Item:
 
 
 class Direction(Protocol):
-    """Into the bucket, or out of it. The methods count what becomes of each item in their tally."""
+    """An upload or a download. Its methods record each item's outcome in a `CopyProgress`."""
 
     def sizes(self) -> Iterable[int]:
-        """Walks over the source, for the progress bar."""
+        """Yields the size of each source item, for the progress bar."""
         ...
 
     def items(self) -> Iterable[Item]: ...
@@ -56,31 +56,34 @@ class Direction(Protocol):
 def run(
     direction: Direction, nodes: Nodes, tally: CopyProgress, *, parallel: int, counted: Callable[[int], None] | None
 ) -> None:
-    """Copies everything. `counted` is told the source's size once that is known. Raises what concerns all files."""
+    """Copies all items, and passes the total source size to `counted`. Raises errors that affect every file."""
     running: set[Future[None]] = set()
-    patient = True
+    wait_for_threads = True
     pool = ThreadPoolExecutor(parallel + (counted is not None), thread_name_prefix="dwctl-cp")
     try:
         if counted is not None:
             pool.submit(_count, direction, nodes, counted)
-        for task in _tasks(direction, tally):
+        for task in _plan_tasks(direction, tally):
             running = _wait_below(running, parallel)
             running.add(pool.submit(task))
         _wait_below(running, 1)
         direction.finish()
     except KeyboardInterrupt:
-        patient = False  # a call to a node that hangs ends only when the caller closes its connection
+        wait_for_threads = False  # a call to a node that hangs ends only when the caller closes its connection
         raise
     finally:
         nodes.stop()
-        pool.shutdown(wait=patient, cancel_futures=True)
+        pool.shutdown(wait=wait_for_threads, cancel_futures=True)
 
 
 def settle(
     due: list[Item], results: Iterable[BulkResult], tally: CopyProgress, take: Callable[[Item, BulkResult], None]
 ) -> None:
-    """Gives `take` each result of a batch that is no error. Leaves in `due` what may work later, and raises why."""
-    passing: dict[Item, DwError] = {}
+    """Passes each successful batch result to `take`.
+
+    Leaves the items with retryable errors in `due`, and raises the first of those errors.
+    """
+    retryable: dict[Item, DwError] = {}
     for item, result in zip(due, results, strict=True):
         try:
             with tally.of_one(item.path):
@@ -90,10 +93,10 @@ def settle(
         except DwError as error:
             if not error.retryable:
                 raise
-            passing[item] = error
-    due[:] = passing
+            retryable[item] = error
+    due[:] = retryable
     if due:
-        raise passing[due[0]]
+        raise retryable[due[0]]
 
 
 def _wait_below(running: set[Future[None]], count: int) -> set[Future[None]]:
@@ -104,28 +107,28 @@ def _wait_below(running: set[Future[None]], count: int) -> set[Future[None]]:
     return running
 
 
-def _tasks(direction: Direction, tally: CopyProgress) -> Iterator[Callable[[], None]]:
+def _plan_tasks(direction: Direction, tally: CopyProgress) -> Iterator[Callable[[], None]]:
     batch: list[Item] = []
     size = 0
     for item in direction.items():
         if item.size > SMALL_BYTES_MAX:
-            yield partial(_large, direction, tally, item)
+            yield partial(_copy_large, direction, tally, item)
             continue
         if len(batch) == BULK_OBJECTS_MAX or size + item.size > BULK_BYTES_MAX:
-            yield partial(_small, direction, tally, batch)
+            yield partial(_copy_batch, direction, tally, batch)
             batch, size = [], 0
         batch.append(item)
         size += item.size
     if batch:
-        yield partial(_small, direction, tally, batch)
+        yield partial(_copy_batch, direction, tally, batch)
 
 
-def _small(direction: Direction, tally: CopyProgress, batch: Sequence[Item]) -> None:
+def _copy_batch(direction: Direction, tally: CopyProgress, batch: Sequence[Item]) -> None:
     direction.copy_small(batch)
     tally.passed(sum(item.size for item in batch))
 
 
-def _large(direction: Direction, tally: CopyProgress, item: Item) -> None:
+def _copy_large(direction: Direction, tally: CopyProgress, item: Item) -> None:
     meter = Meter(tally)
     with tally.of_one(item.path):
         direction.copy_large(item, meter)
@@ -133,7 +136,7 @@ def _large(direction: Direction, tally: CopyProgress, item: Item) -> None:
 
 
 def _count(direction: Direction, nodes: Nodes, counted: Callable[[int], None]) -> None:
-    with suppress(Stopped, DwError):  # the copy itself meets the same error, and tells it
+    with suppress(Stopped, DwError):  # the copy itself hits and reports the same error
         total = 0
         for size in direction.sizes():
             nodes.go_on()

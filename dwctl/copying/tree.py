@@ -1,4 +1,4 @@
-"""A directory of this machine, which no name can lead out of.
+"""Confines file access to one local directory tree.
 
 Invariant: every name below the root is opened relative to its parent's descriptor, and never through a symbolic link.
 So neither a key like `../x` nor a link that appears during the copy reaches a file elsewhere.
@@ -26,7 +26,7 @@ _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY
 
 @frozen
 class Entry:
-    """A file, by its path below the root. It has `trouble` if it could not be looked at."""
+    """A file, with its path relative to the root. `trouble` holds the error if it could not be inspected."""
 
     path: str
     size: int = 0
@@ -35,29 +35,29 @@ class Entry:
 
 
 class Tree:
-    """Its methods raise OSError, and InvalidArgument for a path that is not safe."""
+    """A local directory tree. Methods raise OSError, or InvalidArgument for an unsafe path."""
 
     def __init__(self, root: Path) -> None:
         self._root = root
         self._path_by_device: dict[int, str] = {}
 
     def walk(self, below: str = "") -> Iterator[Entry]:
-        """Yields all but directories and partial files, in the order in which a bucket lists their paths."""
+        """Yields every entry except directories and partial files, in S3 key order."""
         try:
             with self.directory(below.removesuffix("/")) as parent, os.scandir(parent) as entries:
-                found = [_entry(below, entry) for entry in entries if not _PARTIAL.fullmatch(entry.name)]
+                children = [_stat_entry(below, entry) for entry in entries if not _PARTIAL.fullmatch(entry.name)]
         except OSError as error:
             yield Entry(path=below or ".", trouble=reason(error))
             return
-        for one in sorted(found, key=lambda one: os.fsencode(one.path)):
-            if one.path.endswith("/"):
-                yield from self.walk(one.path)
+        for child in sorted(children, key=lambda child: os.fsencode(child.path)):
+            if child.path.endswith("/"):
+                yield from self.walk(child.path)
             else:
-                yield one
+                yield child
 
     @contextmanager
     def directory(self, path: str, *, make: bool = False) -> Iterator[int]:
-        """Opens a directory below the root, or for an empty path the root."""
+        """Opens a directory below the root and yields its descriptor. An empty path means the root."""
         names = names_of(path) if path else []
         current = os.open(self._root, _DIRECTORY)
         try:
@@ -102,7 +102,7 @@ class Tree:
 
 
 def names_of(path: str) -> list[str]:
-    """Splits a path. Raises InvalidArgument unless it names one place below the root, which no other path names."""
+    """Splits a relative path into components. Raises InvalidArgument for NUL, `.`, `..` or an empty component."""
     names = path.split("/")
     if "\0" in path or any(name in {"", ".", ".."} for name in names):
         raise InvalidArgument("dwctl.unsafe_key", "a path cannot contain `..`, `.` or an empty name")
@@ -110,14 +110,14 @@ def names_of(path: str) -> list[str]:
 
 
 def partial_name(name: str) -> str:
-    """Returns the name under which a file is written until it is whole. Raises InvalidArgument for such a name."""
+    """Returns the temporary name for an incomplete download. Raises InvalidArgument if `name` already has that form."""
     if _PARTIAL.fullmatch(name):
         raise InvalidArgument("dwctl.unsafe_key", "this name is reserved for partial files")
     return f".dwctl-{hashlib.sha256(os.fsencode(name)).hexdigest()[:16]}.part"
 
 
 def open_regular(parent: int, name: str, flags: int) -> BinaryIO:
-    """Opens a file of a directory. It follows no link, and does not wait for the other end of a pipe."""
+    """Opens a regular file in `parent`, without following symbolic links or blocking on a FIFO."""
     descriptor = os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o666, dir_fd=parent)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)
@@ -126,13 +126,13 @@ def open_regular(parent: int, name: str, flags: int) -> BinaryIO:
 
 
 def reason(error: OSError) -> str:
-    """Returns what went wrong, in words for operators."""
+    """Describes an OSError for the operator."""
     if error.errno in {errno.ELOOP, errno.ENOTDIR}:
         return "a symbolic link or a file blocks the path"
     return error.strerror or str(error)
 
 
-def _entry(below: str, entry: os.DirEntry[str]) -> Entry:
+def _stat_entry(below: str, entry: os.DirEntry[str]) -> Entry:
     path = below + entry.name
     try:
         facts = entry.stat(follow_symlinks=False)

@@ -1,6 +1,6 @@
 """Copies files into a bucket.
 
-Invariants: an object appears whole or not at all, and its etag is held to what was read here. A file that changes
+Invariants: an object appears whole or not at all, and its etag must match the bytes read here. A file that changes
 while it is read is not stored.
 """
 
@@ -31,13 +31,16 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 PART_BYTES = 64 * MIB
-"""Larger files go in parts. So much at most is sent again after an interruption, unless that takes too many parts."""
+"""The multipart threshold and part size. It bounds what an interruption resends, and grows to stay within PARTS_MAX."""
 PARTS_MAX = 10_000
 
 
 @frozen
 class Upload:
-    """Implements `Direction`. With `only`, it copies that file, and the bucket's prefix is its whole key."""
+    """The `Direction` from a directory to a bucket.
+
+    If `only` is set, just that file is copied, and the bucket's prefix is its full key.
+    """
 
     tree: Tree
     bucket: Bucket
@@ -46,12 +49,12 @@ class Upload:
     only: Entry | None = None
 
     def sizes(self) -> Iterable[int]:
-        return (entry.size for entry in self._entries() if entry.regular)
+        return (entry.size for entry in self._list_entries() if entry.regular)
 
     def items(self) -> Iterator[Item]:
-        for entry in self._entries():
+        for entry in self._list_entries():
             key = self.bucket.prefix + ("" if self.only else entry.path)
-            if trouble := entry.trouble or _no_key(key):
+            if trouble := entry.trouble or _find_key_problem(key):
                 self.tally.count_failed(entry.path, trouble)
             elif entry.regular:
                 yield Item(path=entry.path, key=key, size=entry.size, listed=self.bucket.find(key))
@@ -66,7 +69,7 @@ class Upload:
         for item in items:
             with self.tally.of_one(item.path), self.tree.read(item.path) as file:
                 source = Source(file, item)
-                if self._is_due(file, item):
+                if self._needs_copy(file, item):
                     data = b"".join(chunks_of(file, 0, item.size))
                     source.require_unchanged()
                     read[item] = data
@@ -76,15 +79,15 @@ class Upload:
     def copy_large(self, item: Item, meter: Meter) -> None:
         with self.tree.read(item.path) as file:
             source = Source(file, item)
-            if self._is_due(file, item):
+            if self._needs_copy(file, item):
                 put = self._put_whole if item.size <= PART_BYTES else self._put_parts
                 put(source, meter)
                 self.tally.count_copied(item.size)
 
-    def _entries(self) -> Iterable[Entry]:
+    def _list_entries(self) -> Iterable[Entry]:
         return (self.only,) if self.only else self.tree.walk()
 
-    def _is_due(self, file: BinaryIO, item: Item) -> bool:
+    def _needs_copy(self, file: BinaryIO, item: Item) -> bool:
         if item.listed is not None and self.bucket.is_same(file, item.listed):
             self.tally.count_same()
             return False
@@ -99,15 +102,17 @@ class Upload:
 
         request = client.bulk_pb.PutObjectsRequest(bucket=self.bucket.name)
         for item in due:
-            request.objects.add(key=item.key, content_type=_content_type(item), data=read[item])
+            request.objects.add(key=item.key, content_type=_guess_content_type(item), data=read[item])
         reply = client.change(client.bulk.PutObjects, request, seconds=None)
         settle(due, reply.results, self.tally, take)
 
     def _put_whole(self, source: Source, meter: Meter) -> None:
         def put(client: AdminClient) -> str:
             item, request = source.item, client.pb.PutObjectRequest
-            head = request.Head(bucket=self.bucket.name, key=item.key, size=item.size, content_type=_content_type(item))
-            sending = Sending(source, 0, item.size, partial(self._heard, meter))
+            head = request.Head(
+                bucket=self.bucket.name, key=item.key, size=item.size, content_type=_guess_content_type(item)
+            )
+            sending = Sending(source, 0, item.size, partial(self._report_position, meter))
             return sending.send(client, client.stub.PutObject, request(head=head), lambda chunk: request(chunk=chunk))
 
         self.bucket.nodes.insist(put)
@@ -117,17 +122,17 @@ class Upload:
         opened: bulk_pb2.OpenUploadReply = nodes.insist(
             lambda client: client.change(
                 client.bulk.OpenUpload,
-                client.bulk_pb.OpenUploadRequest(bucket=name, key=item.key, content_type=_content_type(item)),
+                client.bulk_pb.OpenUploadRequest(bucket=name, key=item.key, content_type=_guess_content_type(item)),
                 seconds=None,
             )
         )
-        there, etags = {part.number: part.etag for part in opened.parts}, dict[int, str]()
+        uploaded, etags = {part.number: part.etag for part in opened.parts}, dict[int, str]()
         part_bytes = max(PART_BYTES, -(-item.size // (PARTS_MAX * MIB)) * MIB)
 
         def put(number: int, start: int, size: int, client: AdminClient) -> str:
             request = client.bulk_pb.PutPartRequest
             head = request(bucket=name, key=item.key, upload=opened.upload, number=number, size=size)
-            sending = Sending(source, start, size, partial(self._heard, meter))
+            sending = Sending(source, start, size, partial(self._report_position, meter))
             return sending.send(client, client.bulk.PutPart, head, lambda chunk: request(chunk=chunk))
 
         def complete(client: AdminClient) -> None:
@@ -138,19 +143,21 @@ class Upload:
 
         for number, start in enumerate(range(0, item.size, part_bytes), 1):
             size = min(part_bytes, item.size - start)
-            kept = number in there and there[number] == range_etag(source.file, start, size, lambda _: nodes.go_on())
-            etags[number] = there[number] if kept else nodes.insist(partial(put, number, start, size))
+            reusable = number in uploaded and uploaded[number] == range_etag(
+                source.file, start, size, lambda _: nodes.go_on()
+            )
+            etags[number] = uploaded[number] if reusable else nodes.insist(partial(put, number, start, size))
             meter.reach(start + size)
         source.require_unchanged()
         nodes.insist(complete)
 
-    def _heard(self, meter: Meter, position: int) -> None:
+    def _report_position(self, meter: Meter, position: int) -> None:
         self.bucket.nodes.go_on()
         meter.reach(position)
 
 
 class Source:
-    """An open file, and what it was like when it was opened."""
+    """An open file with its original modification time, used to detect changes during the copy."""
 
     def __init__(self, file: BinaryIO, item: Item) -> None:
         self.file, self.item = file, item
@@ -163,24 +170,24 @@ class Source:
 
 
 class Stored(Protocol):
-    """A node's answer to a stream."""
+    """A node's reply to a streamed upload."""
 
     @property
     def etag(self) -> str: ...
 
 
 class Sending:
-    """One try at streaming a range of a file. `heard` is told each position that was reached."""
+    """One attempt to stream a byte range of a file. It reports each new position to `heard`."""
 
     def __init__(self, source: Source, start: int, size: int, heard: Callable[[int], None]) -> None:
-        self._source, self._start, self._size, self._heard = source, start, size, heard
+        self._source, self._start, self._size, self._report_position = source, start, size, heard
         self._digest = hashlib.md5(usedforsecurity=False)
         self._failure: Exception | None = None
 
     def send(self, client: AdminClient, method: Callable[..., Stored], head: M, wrap: Callable[[bytes], M]) -> str:
-        """Returns the etag. Raises what reading the file raised, before what the node made of that."""
+        """Streams the range and returns its ETag. A local read error takes precedence over the node's error."""
         try:
-            reply = client.change(method, self._messages(head, wrap), seconds=None)
+            reply = client.change(method, self._generate_messages(head, wrap), seconds=None)
         except DwError:
             if self._failure is not None:
                 raise self._failure from None
@@ -188,8 +195,11 @@ class Sending:
         _require_same(reply.etag, self._digest.hexdigest())
         return self._digest.hexdigest()
 
-    def _messages(self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
-        """Ends early when reading fails, since gRPC would swallow the error. The node then stores nothing."""
+    def _generate_messages(self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
+        """Yields the request messages.
+
+        On a read error it saves the error, which gRPC would swallow, and ends early. The node then stores nothing.
+        """
         yield head
         position = self._start
         try:
@@ -197,7 +207,7 @@ class Sending:
                 self._source.require_unchanged()
                 self._digest.update(chunk)
                 position += len(chunk)
-                self._heard(position)
+                self._report_position(position)
                 yield wrap(chunk)
             self._source.require_unchanged()
         except (OSError, ValueError, DwError, Stopped) as error:
@@ -209,14 +219,14 @@ def _require_same(etag: str, sent: str) -> None:
         raise Corrupt("dwctl.transfer_damaged", "the stored data does not match the data that was sent")
 
 
-def _no_key(key: str) -> str:
-    """Returns why a name cannot be a key, or nothing."""
+def _find_key_problem(key: str) -> str:
+    """Returns why the key is invalid, or an empty string."""
     try:
         return f"the key is longer than {KEY_BYTES_MAX:,} bytes" if len(key.encode()) > KEY_BYTES_MAX else ""
     except UnicodeEncodeError:
         return "the file name is not valid UTF-8"
 
 
-def _content_type(item: Item) -> str:
+def _guess_content_type(item: Item) -> str:
     kind, encoding = mimetypes.guess_type("/" + item.path)
     return kind if kind and not encoding else ""

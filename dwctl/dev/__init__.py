@@ -1,1 +1,1 @@
-"""The development cluster: the daemons and code paths of production, as processes on loopback."""
+"""Runs a development cluster as local processes on loopback, with the same daemons as production."""

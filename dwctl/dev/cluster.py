@@ -1,4 +1,4 @@
-"""Bring a development cluster up, step by step; every step may be repeated, so an interrupted `up` is run again."""
+"""Starts a development cluster. Every step is idempotent, so an interrupted `up` can be rerun."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ if TYPE_CHECKING:
 READY_SECONDS = 60.0
 SETTLE_SECONDS = 120.0
 SHARD_SECONDS = 1.0
-"""More of either for each shard: a loaded machine takes so long to make a group's replica on each node."""
+"""Extra timeout per shard, for a loaded machine to create the shard's replica on each node."""
 POLL_SECONDS = 0.15
 SETTLE_POLL_SECONDS = 0.25
 JOINS_AT_ONCE = 5
-"""Each is a process that imports for most of its time: more than a machine's cores only take turns."""
+"""Each join is a process that mostly imports modules, so running more than there are cores gains nothing."""
 TOKEN_MINUTES = 10
 VOTERS_MAX = 5
 Report = Callable[[str], None]
@@ -61,8 +61,9 @@ def up(
     founding: Sequence[str] = (),
     supervision: Supervision | None = None,
 ) -> dict[str, Any]:
-    """Start (or finish starting) the cluster; returns cluster.json once every node answers S3 and data is placeable.
-    `command` runs each daemon: a test gives one that injects faults. `founding` are further options of `dwd init`.
+    """Starts the cluster, and returns cluster.json once every node serves S3 and data can be placed.
+
+    `command` runs each daemon, which lets tests inject faults. `founding` holds extra options for `dwd init`.
     """
     folder.root.mkdir(parents=True, exist_ok=True)
     if folder.plan.exists():
@@ -84,7 +85,7 @@ def up(
 def bring_up(
     folder: DevFolder, plan: Plan, report: Report, command: Sequence[str] = (), founding: Sequence[str] = ()
 ) -> None:
-    """Makes and starts what is missing of the plan, and waits until the cluster has settled."""
+    """Creates and starts any missing nodes of the plan, and waits until the cluster is stable."""
     for node in plan.nodes:
         folder.node(node.name).mkdir(parents=True, exist_ok=True)
         write_config(folder, plan, node)
@@ -104,14 +105,14 @@ def bring_up(
 
 
 def wake(folder: DevFolder, node: DevNode, command: Sequence[str] = ()) -> None:
-    """Start the daemon, or let it go on if it is paused."""
+    """Starts the daemon, or resumes it if it is paused."""
     processes.start(folder, node.name, command)
     if processes.process_state(folder, node.name) is processes.ProcessState.PAUSED:
         processes.signal_node(folder, node.name, signal.SIGCONT)
 
 
 def initialise(folder: DevFolder, plan: Plan, first: DevNode, report: Report, founding: Sequence[str] = ()) -> None:
-    """`dwd init` on the first node; a half-made one (nothing can have joined it) is made anew."""
+    """Runs `dwd init` on the first node. An incomplete attempt is discarded, since no node can have joined it."""
     if (folder.operator / "s3.json").exists():
         return
     report(f"creating cluster {plan.cluster}")
@@ -133,8 +134,9 @@ def initialise(folder: DevFolder, plan: Plan, first: DevNode, report: Report, fo
 
 
 def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, command: Sequence[str] = ()) -> None:
-    """A token and `dwd join` for every newcomer, side by side, each started as soon as it has joined. Repeating one
-    that broke off is harmless. Raises what the first that failed said, once all have ended.
+    """Joins the new nodes in parallel and starts each one. An interrupted join is safe to repeat.
+
+    Raises the first error after all joins have finished.
     """
     with connected(read_cluster(folder.cluster)) as client:
         request = client.pb.CreateJoinTokenRequest(minutes=TOKEN_MINUTES)
@@ -149,11 +151,11 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
     with ThreadPoolExecutor(max_workers=JOINS_AT_ONCE) as pool:
         joining = [pool.submit(join, node, token) for node, token in zip(newcomers, tokens, strict=True)]
         report(f"joining {counted(len(joining), 'node')}")
-        for done, ended in enumerate(as_completed(joining), 1):
-            if ended.exception() is None:
-                report(f"{ended.result()} joined ({done} of {len(joining)})")
-    for ended in joining:
-        ended.result()
+        for done, future in enumerate(as_completed(joining), 1):
+            if future.exception() is None:
+                report(f"{future.result()} joined ({done} of {len(joining)})")
+    for future in joining:
+        future.result()
 
 
 def scaled_timeout(seconds: float, shards: int) -> float:
@@ -162,7 +164,7 @@ def scaled_timeout(seconds: float, shards: int) -> float:
 
 
 def wait_ready(folder: DevFolder, nodes: list[DevNode], report: Report, *, shards: int = 1) -> None:
-    """Waits until each node has started. Raises Unavailable with the log's end when a daemon ended instead."""
+    """Waits until each node is ready. Raises Unavailable on timeout, or with the log tail if a daemon exits."""
     limit = scaled_timeout(READY_SECONDS, shards)
     deadline = time.monotonic() + limit
     waiting = list(nodes)
@@ -196,7 +198,7 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
 
 
 def is_ready(node: DevNode) -> bool:
-    """Whether the node says that it serves and its S3 listener answers. One that is failed over answers 503."""
+    """Returns whether the node has started and its S3 listener responds. A failed-over node responds with 503."""
     if not has_started(node.admin):
         return False
     status = status_of(node.s3, "/")
@@ -204,13 +206,13 @@ def is_ready(node: DevNode) -> bool:
 
 
 def has_started(admin: str) -> bool:
-    """Asks the daemon at that address. An earlier one knows only the probe for readiness."""
+    """Returns whether the startup probe passes. Falls back to the readiness probe for older daemons."""
     status = status_of(admin, "/health/started")
     return (status_of(admin, "/health/ready") if status == 404 else status) == 200
 
 
 def status_of(address: str, path: str) -> int:
-    """0 where nobody answers."""
+    """Returns the HTTP status of a GET request, or 0 if there is no response."""
     import http.client
 
     host, _, port = address.rpartition(":")
@@ -225,7 +227,7 @@ def status_of(address: str, path: str) -> int:
 
 
 def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
-    """Until the groups have the voters this size allows and the layout spreads over every node's device."""
+    """Waits until every group has its expected voters and the layout includes every device."""
     deadline = time.monotonic() + scaled_timeout(SETTLE_SECONDS, plan.shards)
     last_note = missing = "the first status"
     report(f"waiting for {missing}")
@@ -233,8 +235,8 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
         try:
             with connected(read_cluster(folder.cluster)) as client:
                 while missing and time.monotonic() < deadline:
-                    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
-                    missing = unsettled(found, len(plan.nodes), groups=1 + plan.shards, devices=plan.devices)
+                    status = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest())
+                    missing = unsettled(status, len(plan.nodes), groups=1 + plan.shards, devices=plan.devices)
                     missing = missing or unplaced(
                         client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest())
                     )
@@ -253,8 +255,9 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
 
 
 def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 2, devices: int = 1) -> str:
-    """What a cluster of `nodes` nodes of `devices` each, and `groups` groups (control is one), still lacks; empty when
-    it is as it should be.
+    """Describes what the cluster still lacks, or returns an empty string if it is stable.
+
+    `devices` is per node, and `groups` includes the control group.
     """
     voters = min(VOTERS_MAX, nodes - (nodes + 1) % 2)
     active = sum(d.state == "active" for d in found.devices)
@@ -262,7 +265,7 @@ def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 
     if active < nodes * devices:
         return f"devices: {active} of {nodes * devices} active"
     if len(counts) < groups or min(counts) < voters:
-        groups = max(groups, len(counts))  # the audit trail is one more, where the daemons know it
+        groups = max(groups, len(counts))  # the audit log adds a group, if the daemons support it
         short = groups - sum(count >= voters for count in counts)
         return f"voters: {short} of {groups} groups have fewer than {voters}"
     if found.reasons and all(reason.startswith("restore: ") for reason in found.reasons):
@@ -271,7 +274,7 @@ def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 
 
 
 def unplaced(layout: layout_pb2.LayoutView) -> str:
-    """Says how many devices the next automatic layout is still to take in; empty when there are none."""
+    """Describes how many devices await the next automatic layout, or returns an empty string."""
     waiting = sum(device.state == "waiting" for device in layout.devices)
     return (
         f"the layout: {waiting} of {len(layout.devices)} devices are not included yet"
@@ -281,18 +284,18 @@ def unplaced(layout: layout_pb2.LayoutView) -> str:
 
 
 def views(folder: DevFolder, plan: Plan, *, probe: bool = True) -> list[NodeView]:
-    """Every node with its process and whether it serves."""
-    found = []
+    """Returns each node's process state and readiness."""
+    node_views = []
     for node in plan.nodes:
         state = processes.process_state(folder, node.name)
         ready = probe and state is processes.ProcessState.RUNNING and is_ready(node)
         pid = processes.live_pid(folder, node.name)
-        found.append(NodeView(node=node, id=node_id(folder, node.name), pid=pid, state=state, ready=ready))
-    return found
+        node_views.append(NodeView(node=node, id=node_id(folder, node.name), pid=pid, state=state, ready=ready))
+    return node_views
 
 
 def view_document(view: NodeView) -> dict[str, Any]:
-    """For scripts."""
+    """Converts a node's status to a JSON document."""
     return {
         "id": view.id,
         "name": view.node.name,
@@ -306,7 +309,7 @@ def view_document(view: NodeView) -> dict[str, Any]:
 
 
 def node_id(folder: DevFolder, name: str) -> str:
-    """The id minted when the node was initialised or joined; empty before."""
+    """Returns the node's ID, or an empty string before it is initialized or has joined."""
     try:
         return str(json.loads((folder.identity(name) / "identity.json").read_text())["node_id"])
     except (OSError, ValueError, KeyError):
@@ -314,7 +317,7 @@ def node_id(folder: DevFolder, name: str) -> str:
 
 
 def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
-    """cluster.json as it is now: endpoints, keys, processes. Readable by its owner only: it holds a secret."""
+    """Writes the current endpoints, keys and PIDs to cluster.json. Only its owner can read it, as it holds a secret."""
     key = read_key(folder)
     trust = {"ca_bundle": str(folder.s3_certificate.resolve())} if folder.s3_certificate.exists() else {}
     endpoints = [f"{'https' if trust else 'http'}://{node.s3}" for node in plan.nodes]
@@ -350,7 +353,7 @@ def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
 
 
 def known_epoch(folder: DevFolder) -> int:
-    """The recovery epoch that dwctl learnt and wrote into cluster.json; 0 for none."""
+    """Returns the recovery epoch saved in cluster.json, or 0."""
     try:
         return int(json.loads(folder.cluster.read_text()).get("recovery_epoch", 0))
     except (OSError, ValueError, TypeError, AttributeError):
@@ -358,11 +361,11 @@ def known_epoch(folder: DevFolder) -> int:
 
 
 def read_key(folder: DevFolder) -> dict[str, str]:
-    """The first access key. Raises NotFound before `dwd init` wrote it, InvalidArgument when it is damaged."""
+    """Returns the first access key. Raises NotFound before `dwd init`, or InvalidArgument if the file is damaged."""
     path = folder.operator / "s3.json"
     try:
-        found = json.loads(path.read_text())
-        return {name: str(found[name]) for name in ("access_key", "secret_key", "region")}
+        document = json.loads(path.read_text())
+        return {name: str(document[name]) for name in ("access_key", "secret_key", "region")}
     except OSError as error:
         raise NotFound("dev.no_credentials", f"no access key in {path}", hint="run `dwctl dev up` again") from error
     except (ValueError, KeyError, TypeError) as error:
@@ -370,7 +373,7 @@ def read_key(folder: DevFolder) -> dict[str, str]:
 
 
 def select(folder: DevFolder, plan: Plan, wanted: str) -> DevNode:
-    """The node meant by a name ("n2"), an id, or a number ("2"). Raises NotFound."""
+    """Finds a node by a name ("n2"), an id, or a number ("2"). Raises NotFound."""
     for position, node in enumerate(plan.nodes, 1):
         if wanted and wanted in {node.name, str(position), node_id(folder, node.name)}:
             return node

@@ -1,4 +1,4 @@
-"""dwctl dev: up, run, status, down, and faults on purpose: kill, stop, start, pause, resume."""
+"""dwctl dev: starts and stops development clusters, and injects faults into their daemons."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ DEFAULT_DIR = Path("data")
 
 @contextmanager
 def alone(folder: DevFolder) -> Iterator[None]:
-    """One command at a time on a directory. The lock goes with the process that held it, however it ends."""
+    """Locks the directory against other dev commands, or raises Busy. Process exit always releases the lock."""
     folder.root.mkdir(parents=True, exist_ok=True)
     descriptor = os.open(folder.root, os.O_RDONLY)
     try:
@@ -119,12 +119,12 @@ def up(
             )
         if founding:
             document["restore"] = wait_restored(folder, report)
-    sink.value(document, _serving(folder, document))
+    sink.value(document, _describe_cluster(folder, document))
     if warning := describe_override():
         sink.note(warning)
 
 
-def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
+def _describe_cluster(folder: DevFolder, document: dict[str, Any]) -> str:
     s3 = document["s3"]
     trust = f"  trust       {s3['ca_bundle']}\n" if "ca_bundle" in s3 else ""
     members = "".join(
@@ -137,13 +137,13 @@ def _serving(folder: DevFolder, document: dict[str, Any]) -> str:
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
         "  SSE-C       works over HTTP here; real clusters need TLS\n"
-        f"{trust}{_psql_line(document)}{restored_lines(document)}"
+        f"{trust}{_format_psql_line(document)}{restored_lines(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
         f"to stop: dwctl dev down --dir {shell_word(folder.root)}"
     )
 
 
-def _psql_line(document: dict[str, Any]) -> str:
+def _format_psql_line(document: dict[str, Any]) -> str:
     s3, address = document["s3"], document["nodes"][0].get("sql")
     if not address:
         return ""
@@ -195,7 +195,7 @@ def run(
 
 
 def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
-    """Stop whatever runs, forget the context; the names of all, and of those that had to be killed."""
+    """Stops all daemons and removes the context. Returns all node names, and those that needed SIGKILL."""
     if folder.federation.exists():
         return federation.down(folder)
     names = daemon_names(folder)
@@ -211,7 +211,7 @@ def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
 def status(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
     """Show the PID, state and readiness of each daemon."""
     folder = folder_of(directory, context)
-    found = [
+    nodes = [
         (f"{region}/{view.node.name}" if region else view.node.name, view)
         for region, place in clusters_of(folder).items()
         for view in cluster.views(place, load_plan(place))
@@ -237,9 +237,9 @@ def status(sink: Output, directory: DirOption = None, context: ContextOption = N
             v.node.admin,
             v.id or "-",
         )
-        for name, v in found
+        for name, v in nodes
     )
-    sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in found]})
+    sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in nodes]})
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
         sink.note(f"the relay between the regions is not running; run: dwctl dev up --dir {shell_word(folder.root)}")
 
@@ -263,7 +263,7 @@ def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context:
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGKILL)
     processes.wait_gone(chosen.folder, chosen.names, processes.STOP_SECONDS)
-    _done(sink, chosen, "killed")
+    _report_action(sink, chosen, "killed")
 
 
 @app.command(epilog="Example: dwctl dev stop n2")
@@ -271,7 +271,7 @@ def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context:
     """Stop a daemon gracefully."""
     chosen = choose(folder_of(directory, context), node)
     processes.stop(chosen.folder, chosen.names)
-    _done(sink, chosen, "stopped")
+    _report_action(sink, chosen, "stopped")
 
 
 @app.command(epilog="Example: dwctl dev start n2")
@@ -282,7 +282,7 @@ def start(sink: Output, node: NodeArgument, directory: DirOption = None, context
         processes.start(chosen.folder, name)
     cluster.write_cluster(chosen.folder, chosen.plan)
     cluster.wait_ready(chosen.folder, [n for n in chosen.plan.nodes if n.name in chosen.names], sink.note)
-    _done(sink, chosen, "started")
+    _report_action(sink, chosen, "started")
 
 
 @app.command(epilog="Example: dwctl dev pause n2")
@@ -290,7 +290,7 @@ def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context
     """Pause a daemon with SIGSTOP. Its connections stay open, but it does not respond."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGSTOP)
-    _done(sink, chosen, "paused")
+    _report_action(sink, chosen, "paused")
 
 
 @app.command(epilog="Example: dwctl dev resume n2")
@@ -298,11 +298,11 @@ def resume(sink: Output, node: NodeArgument, directory: DirOption = None, contex
     """Resume a paused daemon."""
     chosen = choose(folder_of(directory, context), node)
     _signal(chosen, signal.SIGCONT)
-    _done(sink, chosen, "resumed")
+    _report_action(sink, chosen, "resumed")
 
 
 def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Supervision | None:
-    """Returns what --slots and --release ask for. Raises InvalidArgument, NotFound, Conflict."""
+    """Builds the supervisor settings from --slots and --release. Raises InvalidArgument, NotFound or Conflict."""
     if slots is None:
         if release:
             raise InvalidArgument("dev.bad_release", "--release requires --slots", hint="pass --slots too")
@@ -334,42 +334,42 @@ def founding_options(
 
 def restored_lines(document: Mapping[str, Any]) -> str:
     """Returns the lines that `dev up` prints about a restore, if there was one."""
-    if (found := document.get("restore")) is None:
+    if (restore := document.get("restore")) is None:
         return ""
-    notes = "".join(f"  note        {note}\n" for note in found["notes"])
-    notes += "".join(f"  to do       {task}\n" for task in found.get("remaining", ()))
-    return f"  restored    state as of {found['recovered']}; versions verified: {found['proof']['proven']}\n{notes}"
+    notes = "".join(f"  note        {note}\n" for note in restore["notes"])
+    notes += "".join(f"  to do       {task}\n" for task in restore.get("remaining", ()))
+    return f"  restored    state as of {restore['recovered']}; versions verified: {restore['proof']['proven']}\n{notes}"
 
 
 def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
     """Returns the record of the restore once it is verified. Raises DwError if it failed or did not start."""
     with connected(read_cluster(folder.cluster)) as client:
         report("waiting for the restore to start")
-        job, member = _begun(client, folder), ""
+        job, stage = _wait_for_restore_job(client, folder), ""
         for state in states(client, job, lambda _: None):
             if state.over:
                 require_done(state)
-            elif member != (member := state.blocker or state.step_name):
-                report(f"{job}: {member}")
+            elif stage != (stage := state.blocker or state.step_name):
+                report(f"{job}: {stage}")
         return restore_document(client, job)
 
 
 def _signal(chosen: Chosen, number: signal.Signals) -> None:
-    """Signals the chosen daemons that run. Raises Unavailable when none does."""
+    """Signals the selected daemons that are running. Raises Unavailable if none is."""
     running = [name for name in chosen.names if processes.live_pid(chosen.folder, name) is not None]
     for name in running or chosen.names:
         processes.signal_node(chosen.folder, name, number)
 
 
-def _done(sink: Output, chosen: Chosen, what: str) -> None:
+def _report_action(sink: Output, chosen: Chosen, action: str) -> None:
     cluster.write_cluster(chosen.folder, chosen.plan)
     if chosen.plan.region:
         federation.write_federation(DevFolder(root=chosen.folder.root.resolve().parent))
     state = processes.process_state(chosen.folder, chosen.names[0]).value
-    sink.value({"node": chosen.label, "action": what, "state": state}, f"{chosen.label} {what}")
+    sink.value({"node": chosen.label, "action": action, "state": state}, f"{chosen.label} {action}")
 
 
-def _begun(client: Client, folder: DevFolder) -> str:
+def _wait_for_restore_job(client: Client, folder: DevFolder) -> str:
     deadline = time.monotonic() + SETTLE_SECONDS
     order = folder.identity(load_plan(folder).nodes[0].name) / "restore.sealed"
     while time.monotonic() < deadline:

@@ -43,15 +43,15 @@ def env(
     secret key.
     """
     path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
-    facts = {**_s3(folder_of(None, str(path)).cluster, path), "context": str(path)}
+    facts = {**_read_s3_settings(folder_of(None, str(path)).cluster, path), "context": str(path)}
     if sink.as_json:
         sink.value(facts, "")
     else:
-        print_exact("\n".join(_lines(reader, facts)))
+        print_exact("\n".join(_format_settings(reader, facts)))
 
 
-def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
-    """A region's key stands in the file of its federation. Raises InvalidArgument."""
+def _read_s3_settings(outermost: Path, chosen: Path) -> dict[str, str]:
+    """Reads the S3 endpoint and key. A region's key is in its federation's file. Raises InvalidArgument."""
     try:
         document = json.loads(outermost.read_text())
         s3 = (document["regions"][chosen.parent.name] if "regions" in document else document)["s3"]
@@ -67,11 +67,11 @@ def _s3(outermost: Path, chosen: Path) -> dict[str, str]:
         ) from error
 
 
-def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
+def _format_settings(reader: Reader, facts: dict[str, str]) -> list[str]:
     endpoint, region, key, secret = (facts[name] for name in ("endpoint", "region", "access_key", "secret_key"))
     credentials = {"aws_access_key_id": key, "aws_secret_access_key": secret}
     bundle = facts.get("ca_bundle", "")
-    variables = s3_variables(facts) | (_for_libpq(facts) if "sql" in facts else {})
+    variables = s3_variables(facts) | (_build_libpq_variables(facts) if "sql" in facts else {})
     variables[CONTEXT_VARIABLE] = facts["context"]
     match reader:
         case Reader.SHELL:
@@ -80,20 +80,22 @@ def _lines(reader: Reader, facts: dict[str, str]) -> list[str]:
             setting = [f"set -gx {name} {shlex.quote(value)}" for name, value in variables.items()]
             return [*(f"set -e {name}" for name in STALE), *setting]
         case Reader.AWSCLI:
-            return _section(f"profile {PROFILE}", endpoint_url=endpoint, region=region, **credentials, ca_bundle=bundle)
+            return _format_section(
+                f"profile {PROFILE}", endpoint_url=endpoint, region=region, **credentials, ca_bundle=bundle
+            )
         case Reader.RCLONE:
             secrets = {"access_key_id": key, "secret_access_key": secret}
-            return _section(PROFILE, type="s3", provider="Other", endpoint=endpoint, region=region, **secrets)
+            return _format_section(PROFILE, type="s3", provider="Other", endpoint=endpoint, region=region, **secrets)
         case Reader.S3CMD:
             scheme, _, host = endpoint.partition("://")
             place = {"host_base": host, "host_bucket": host, "use_https": str(scheme == "https")}
             place["ca_certs_file"] = bundle
-            return _section("default", **place, bucket_location=region, access_key=key, secret_key=secret)
+            return _format_section("default", **place, bucket_location=region, access_key=key, secret_key=secret)
         case _:
             assert_never(reader)
 
 
-def _for_libpq(facts: dict[str, str]) -> dict[str, str]:
+def _build_libpq_variables(facts: dict[str, str]) -> dict[str, str]:
     """Returns the variables with which psql and psycopg reach the first node."""
     host, _, port = facts["sql"].rpartition(":")
     trust = {"PGSSLMODE": "verify-full", "PGSSLROOTCERT": facts["ca_bundle"]} if "ca_bundle" in facts else {}
@@ -101,5 +103,5 @@ def _for_libpq(facts: dict[str, str]) -> dict[str, str]:
     return {"PGHOST": host, "PGPORT": port, "PGDATABASE": "dwd", **user, **trust}
 
 
-def _section(title: str, **settings: str) -> list[str]:
+def _format_section(title: str, **settings: str) -> list[str]:
     return [f"[{title}]", *(f"{name} = {value}" for name, value in settings.items() if value)]

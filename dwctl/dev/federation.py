@@ -1,4 +1,4 @@
-"""Brings a development federation up and down, by the calls that an operator makes. Every step may be repeated."""
+"""Starts and stops a development federation through the ordinary admin API. Every step is idempotent."""
 
 from __future__ import annotations
 
@@ -24,8 +24,9 @@ STEP_SECONDS = 90.0
 
 
 def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[str, Any]:
-    """Starts or finishes the federation, with all links healed. Returns cluster.json once the first region's access
-    key is known in every region that stores objects.
+    """Starts the federation, or completes an interrupted start, and clears all link faults.
+
+    Returns cluster.json once the first region's access key has reached every data region.
     """
     known = folder.federation.exists()
     plan = load_federation(folder) if known else plan_federation(folder, spec)
@@ -61,7 +62,7 @@ def down(folder: DevFolder) -> tuple[list[str], list[str]]:
 
 
 def start_relay(folder: DevFolder) -> None:
-    """Starts the relay unless it runs, with every link healed, and waits for it. Raises Unavailable."""
+    """Clears all link faults, starts the relay if needed, and waits for it. Raises Unavailable."""
     (folder.node(RELAY) / links.RULES).unlink(missing_ok=True)
     processes.start(folder, RELAY, [sys.executable, "-m", "dwctl.dev.relay", "run"])
     deadline = time.monotonic() + links.ANSWER_SECONDS
@@ -83,21 +84,23 @@ def write_federation(folder: DevFolder) -> None:
 
 
 def _write(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
-    each = {name: cluster.write_cluster(folder.region(name), load_plan(folder.region(name))) for name in plan.regions}
+    clusters = {
+        name: cluster.write_cluster(folder.region(name), load_plan(folder.region(name))) for name in plan.regions
+    }
     first = plan.regions[0]
     key = cluster.read_key(folder.region(first))
     document = {
         "cluster": folder.root.resolve().name,
-        "s3": each[first]["s3"],
-        "operator": {name: f"{first}/{path}" for name, path in each[first]["operator"].items()},
-        "nodes": [node for member in each.values() for node in member["nodes"]],
+        "s3": clusters[first]["s3"],
+        "operator": {name: f"{first}/{path}" for name, path in clusters[first]["operator"].items()},
+        "nodes": [node for member in clusters.values() for node in member["nodes"]],
         "regions": {
             name: {
                 "s3": {**member["s3"], **key},
                 "witness": name == plan.witness,
                 "context": str(folder.region(name).cluster.resolve()),
             }
-            for name, member in each.items()
+            for name, member in clusters.items()
         },
     }
     write_whole(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
@@ -107,21 +110,21 @@ def _write(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
 def _federate(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -> None:
     first, *others = plan.regions
     founder = folder.region(first)
-    _reach(founder, "creating the federation", partial(_found, founder), report)
+    _retry_step(founder, "creating the federation", partial(_create_federation, founder), report)
     for name in others:
         place = folder.region(name)
-        _reach(place, "joining", partial(_join, founder, place, witness=name == plan.witness), report)
+        _retry_step(place, "joining", partial(_join, founder, place, witness=name == plan.witness), report)
     key = cluster.read_key(founder)["access_key"]
     for name in plan.regions:
         place = folder.region(name)
-        _reach(place, "waiting until all regions are ready", partial(_all_ready, plan), report)
+        _retry_step(place, "waiting until all regions are ready", partial(_are_all_ready, plan), report)
         if name != plan.witness:
-            _reach(place, "waiting for the access key", partial(_knows_key, key), report)
+            _retry_step(place, "waiting for the access key", partial(_knows_key, key), report)
 
 
-def _reach(place: DevFolder, what: str, attempt: Callable[[Client], bool], report: cluster.Report) -> None:
-    """Repeats `attempt` in a region until it says yes. Raises what will not pass, or Unavailable when time is up."""
-    report(f"{place.root.name}: {what}")
+def _retry_step(place: DevFolder, activity: str, attempt: Callable[[Client], bool], report: cluster.Report) -> None:
+    """Retries `attempt` in a region until it returns True. Raises permanent errors, or Unavailable on timeout."""
+    report(f"{place.root.name}: {activity}")
     deadline, last = time.monotonic() + STEP_SECONDS, ""
     with connected(read_cluster(place.cluster)) as client:
         while time.monotonic() < deadline:
@@ -136,42 +139,43 @@ def _reach(place: DevFolder, what: str, attempt: Callable[[Client], bool], repor
             time.sleep(cluster.POLL_SECONDS)
     raise Unavailable(
         "dev.not_federated",
-        f"{place.root.name} is still {what} after {STEP_SECONDS:.0f} s{last}",
+        f"{place.root.name} is still {activity} after {STEP_SECONDS:.0f} s{last}",
         hint=f"see `dwctl region list --context {shell_word(place.root)}`, or run the same command again",
     )
 
 
-def _members(client: Client) -> set[str]:
-    found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
-    return {region.name for region in found.regions}
+def _list_members(client: Client) -> set[str]:
+    reply = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
+    return {region.name for region in reply.regions}
 
 
-def _all_ready(plan: FederationPlan, client: Client) -> bool:
-    found = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
-    return {region.name for region in found.regions if not region.seeding} >= set(plan.regions)
+def _are_all_ready(plan: FederationPlan, client: Client) -> bool:
+    reply = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
+    return {region.name for region in reply.regions if not region.seeding} >= set(plan.regions)
 
 
-def _endpoints(place: DevFolder) -> list[str]:
+def _list_endpoints(place: DevFolder) -> list[str]:
     return [node.regions for node in load_plan(place).nodes]
 
 
-def _found(place: DevFolder, client: Client) -> bool:
+def _create_federation(place: DevFolder, client: Client) -> bool:
     name = place.root.name
-    if name not in _members(client):
+    if name not in _list_members(client):
         client.change(
-            client.regions.InitRegion, client.regions_pb.InitRegionRequest(name=name, endpoints=_endpoints(place))
+            client.regions.InitRegion, client.regions_pb.InitRegionRequest(name=name, endpoints=_list_endpoints(place))
         )
     return True
 
 
 def _join(founder: DevFolder, place: DevFolder, client: Client, *, witness: bool) -> bool:
     name = place.root.name
-    if name not in _members(client):
+    if name not in _list_members(client):
         with connected(read_cluster(founder.cluster)) as inviter:
             request = inviter.regions_pb.InviteRegionRequest(name=name, witness=witness)
             token = inviter.change(inviter.regions.InviteRegion, request).token
         client.change(
-            client.regions.JoinRegion, client.regions_pb.JoinRegionRequest(token=token, endpoints=_endpoints(place))
+            client.regions.JoinRegion,
+            client.regions_pb.JoinRegionRequest(token=token, endpoints=_list_endpoints(place)),
         )
     elif not witness:  # the last attempt may have broken off before it started the job
         client.change(client.jobs.StartJob, client.jobs_pb.StartJobRequest(kind="region.seed"))
@@ -180,4 +184,4 @@ def _join(founder: DevFolder, place: DevFolder, client: Client, *, witness: bool
 
 def _knows_key(key: str, client: Client) -> bool:
     users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
-    return any(found.id == key for user in users for found in user.keys)
+    return any(access_key.id == key for user in users for access_key in user.keys)

@@ -44,14 +44,14 @@ class FederationSpec:
 
 @frozen
 class FederationPlan:
-    """The regions, of which the first founds the federation, and the port on which the relay answers dwctl."""
+    """The regions and the relay's control port. The first region creates the federation."""
 
     regions: tuple[str, ...]
     witness: str
     relay_port: int
 
     def named(self, wanted: str) -> str:
-        """Returns the region's name, which may be given in capitals. Raises NotFound."""
+        """Looks up a region name, ignoring case. Raises NotFound."""
         if wanted.lower() not in self.regions:
             raise NotFound(
                 "dev.no_such_region", f"region {wanted!r} not found", hint=f"use one of {', '.join(self.regions)}"
@@ -60,7 +60,7 @@ class FederationPlan:
 
 
 def region_names(text: str, witness: str) -> tuple[str, ...]:
-    """Returns the names that --regions means, a witness last, or none for a single cluster. Raises InvalidArgument."""
+    """Parses --regions into names, with the witness last. A single cluster has none. Raises InvalidArgument."""
     if text == "1" and not witness:
         return ()
     counted = {str(count): USUAL_NAMES[:count] for count in range(2, REGIONS_MAX + 1)}
@@ -78,7 +78,7 @@ def region_names(text: str, witness: str) -> tuple[str, ...]:
 
 
 def load_federation(folder: DevFolder) -> FederationPlan:
-    """Raises NotFound when the folder holds no federation, InvalidArgument when its plan is damaged."""
+    """Loads the federation's plan. Raises NotFound if there is none, and InvalidArgument if it is damaged."""
     try:
         document = json.loads(folder.federation.read_text())
         return FederationPlan(
@@ -108,14 +108,16 @@ def clusters_of(folder: DevFolder) -> dict[str, DevFolder]:
 
 
 def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
-    """Chooses all ports at once and writes the plans. Raises InvalidArgument where a cluster is in the way."""
+    """Chooses all ports at once and writes the plans. Raises InvalidArgument if a cluster already exists."""
     taken = [folder.plan, *(folder.region(name).operator for name in spec.regions)]
-    if found := next((path for path in taken if path.exists()), None):
-        raise InvalidArgument("dev.is_cluster", f"{found.parent} already contains a cluster", hint="pass another --dir")
+    if existing := next((path for path in taken if path.exists()), None):
+        raise InvalidArgument(
+            "dev.is_cluster", f"{existing.parent} already contains a cluster", hint="pass another --dir"
+        )
     count = len(spec.regions)
     ports = iter(free_ports(count * spec.nodes * (LISTENERS + count - 1) + 1, supervised=spec.supervision is not None))
     plan = FederationPlan(regions=spec.regions, witness=spec.witness, relay_port=next(ports))
-    nodes = {name: tuple(_node(n + 1, ports) for n in range(spec.nodes)) for name in spec.regions}
+    nodes = {name: tuple(_plan_node(n + 1, ports) for n in range(spec.nodes)) for name in spec.regions}
     proxies: dict[str, list[str]] = {name: [] for name in spec.regions}
     lines = ["# Written by dwctl dev up: the routes of the relay between regions.", f"port = {plan.relay_port}"]
     for source, target in permutations(spec.regions, 2):
@@ -143,7 +145,7 @@ def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
     return plan
 
 
-def _node(number: int, ports: Iterator[int]) -> DevNode:
+def _plan_node(number: int, ports: Iterator[int]) -> DevNode:
     grpc, s3, admin, regions = (f"127.0.0.1:{next(ports)}" for _ in range(LISTENERS))
     return DevNode(name=f"n{number}", zone=f"z{number}", grpc=grpc, s3=s3, admin=admin, regions=regions)
 

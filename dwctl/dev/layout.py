@@ -1,4 +1,4 @@
-"""Where a development cluster keeps things, and the plan that `up` writes before it starts anything.
+"""Defines a development cluster's directory layout, and the plan that `up` writes before starting anything.
 
 DIR/dev.json          the plan: nodes, ports, profile; written first, so every later step can be repeated
 DIR/cluster.json      what clients and dwctl read; written anew whenever processes come and go
@@ -28,9 +28,9 @@ from dwd.base.user_files import read_text
 NODES_MAX = 64
 ENV_PORTS = "DWCTL_DEV_PORTS"
 PORTS = range(20_000, 32_000)
-"""Below the range from which systems hand out ports to outgoing connections, so that a stopped node's stay free."""
+"""These lie below the ephemeral port range, so a stopped node's ports stay free."""
 _places = itertools.count(os.getpid() * 97)
-"""Where in the range to look next. Processes begin at different places, and none hands out a port twice in a row."""
+"""The next position to try in the port range. It starts from the PID and only advances, to avoid collisions."""
 
 
 @frozen
@@ -43,31 +43,32 @@ class DevNode:
     s3: str
     admin: str
     advertise: str = ""
-    """What others are told to call, where that is not `grpc`."""
+    """The advertised gRPC address, if it differs from `grpc`."""
     regions: str = ""
-    """Where it listens to other regions; empty outside a federation."""
+    """The listen address for other regions. It is empty outside a federation."""
     sql: str = ""
-    """Where it listens to clients of PostgreSQL; empty until `up --sql`."""
+    """The listen address for PostgreSQL clients. It is empty until `up --sql`."""
 
     @property
     def called(self) -> str:
-        """Where its gRPC listener is reached."""
+        """The gRPC address that clients and peers dial."""
         return self.advertise or self.grpc
 
 
 @frozen
 class Supervision:
-    """Says that the nodes run under supervisors."""
+    """The settings for running nodes under supervisors."""
 
     slots: str
     release: str
-    """The slot that founds the cluster, and that each node runs until it is switched."""
+    """The release that creates the cluster. Each node runs it until it is upgraded."""
 
 
 @frozen
 class Plan:
-    """What `up` was asked for, and where the nodes listen by now: that is changed in their dwd.toml, as in any cluster.
-    Else it stays as it was written: the same directory is the same cluster.
+    """The options that `up` created the cluster with. Later runs in the same directory reuse them.
+
+    Listen addresses are read from each node's dwd.toml, where they can be edited.
     """
 
     cluster: str
@@ -75,9 +76,9 @@ class Plan:
     nodes: tuple[DevNode, ...]
     shards: int = 1
     devices: int = 1
-    """Of each node."""
+    """The number of devices per node."""
     region: str = ""
-    """Its name in a federation; empty outside one."""
+    """The cluster's region name. It is empty outside a federation."""
     proxies: tuple[str, ...] = ()
     """Where its nodes dial the other regions, as REGION=HOST:PORT."""
     supervision: Supervision | None = None
@@ -85,7 +86,7 @@ class Plan:
 
 @frozen
 class DevFolder:
-    """Paths below DIR."""
+    """The paths within a development cluster's directory."""
 
     root: Path
 
@@ -136,10 +137,10 @@ class DevFolder:
 
 
 def load_plan(folder: DevFolder) -> Plan:
-    """Raises NotFound when there is no development cluster, InvalidArgument when its plan is damaged."""
+    """Loads the cluster's plan. Raises NotFound if there is none, and InvalidArgument if it is damaged."""
     try:
         document = json.loads(folder.plan.read_text())
-        nodes = tuple(_as_configured(folder, DevNode(**n)) for n in document["nodes"])
+        nodes = tuple(_apply_configured_addresses(folder, DevNode(**n)) for n in document["nodes"])
         return Plan(
             cluster=document["cluster"],
             profile=document["profile"],
@@ -166,8 +167,8 @@ def load_plan(folder: DevFolder) -> Plan:
         ) from error
 
 
-def _as_configured(folder: DevFolder, node: DevNode) -> DevNode:
-    """The node where its settings put it. A file that cannot be read says nothing: its daemon will tell."""
+def _apply_configured_addresses(folder: DevFolder, node: DevNode) -> DevNode:
+    """Applies the addresses in the node's dwd.toml. An unreadable file is ignored, since the daemon reports it."""
     try:
         listen = tomllib.loads(read_text(folder.config(node.name))).get("listen", {})
         fields = {key: str(listen[key]) for key in ("grpc", "s3", "admin", "advertise") if listen.get(key)}
@@ -177,7 +178,7 @@ def _as_configured(folder: DevFolder, node: DevNode) -> DevNode:
 
 
 def daemon_names(folder: DevFolder) -> list[str]:
-    """Every node that may have a daemon, whatever state the directory is in: those planned, those with a pid file."""
+    """Returns the nodes that are in the plan or have a PID file. It works even if the plan is damaged."""
     try:
         planned = [node.name for node in load_plan(folder).nodes]
     except (NotFound, InvalidArgument):
@@ -196,7 +197,7 @@ def make_plan(
     zones: int = 0,
     supervision: Supervision | None = None,
 ) -> Plan:
-    """Choose free ports, deal the nodes out to the zones, write the plan durably. `zones` 0: one for each node."""
+    """Chooses ports, assigns zones round-robin and saves the plan. If `zones` is 0, each node has its own zone."""
     addresses = [f"127.0.0.1:{port}" for port in free_ports(3 * nodes, supervised=supervision is not None)]
     planned = tuple(
         DevNode(
@@ -229,37 +230,37 @@ def open_sql(folder: DevFolder, plan: Plan) -> Plan:
 
 
 def write_plan(folder: DevFolder, plan: Plan) -> None:
-    """Writes the plan. Nodes outside a federation have no key for one, so that an earlier dwctl reads them too."""
+    """Writes the plan. Empty node fields are omitted, so that an older dwctl can read it."""
     nodes = [{key: value for key, value in asdict(node).items() if value} for node in plan.nodes]
     write_whole(folder.plan, json.dumps({**asdict(plan), "nodes": nodes}, indent=2) + "\n")
 
 
 def free_ports(count: int, *, supervised: bool = False) -> list[int]:
-    """Returns ports of loopback that nobody listens on. Raises Busy, InvalidArgument.
+    """Returns unused loopback ports. Raises Busy or InvalidArgument.
 
-    `supervised` leaves the port of a supervisor free above each of them.
+    With `supervised`, the supervisor port above each one is also free.
     """
-    ports, offsets = _port_range(), (0, SUPERVISOR_PORT_OFFSET) if supervised else (0,)
-    found: list[int] = []
+    ports, offsets = _read_port_range(), (0, SUPERVISOR_PORT_OFFSET) if supervised else (0,)
+    chosen: list[int] = []
     with ExitStack() as held:
         for place in itertools.islice(_places, len(ports)):
-            if len(found) == count:
+            if len(chosen) == count:
                 break
             port = ports[place % len(ports)]
-            if all(port + offset in ports and _hold(port + offset, held) for offset in offsets):
-                found.append(port)
+            if all(port + offset in ports and _try_bind(port + offset, held) for offset in offsets):
+                chosen.append(port)
     for _ in range(offsets[-1]):  # the next call must not hand out what is left free here
         next(_places)
-    if len(found) < count:
+    if len(chosen) < count:
         raise Busy(
             "dev.no_ports",
             f"fewer than {count} free ports between {ports[0]} and {ports[-1]}",
             hint="free some ports, or create a smaller cluster",
         )
-    return found
+    return chosen
 
 
-def _hold(port: int, held: ExitStack) -> bool:
+def _try_bind(port: int, held: ExitStack) -> bool:
     candidate = socket.socket()
     try:
         candidate.bind(("127.0.0.1", port))
@@ -270,7 +271,7 @@ def _hold(port: int, held: ExitStack) -> bool:
     return True
 
 
-def _port_range() -> range:
+def _read_port_range() -> range:
     wanted = os.environ.get(ENV_PORTS)
     if not wanted:
         return PORTS
@@ -283,8 +284,8 @@ def _port_range() -> range:
 
 
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
-    """Writes the node's dwd.toml. Apart from SSE-C, only a flag may allow what an installed node refuses."""
-    listener = _postgres_name(folder, plan, node)
+    """Writes the node's dwd.toml. Except for SSE-C over HTTP, it relaxes a production restriction only on request."""
+    listener = _choose_postgres_section(folder, plan, node)
     lines = [
         "# Overwritten by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
         "[node]",
@@ -302,7 +303,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         *([f"regions = {json.dumps(node.regions)}"] if node.regions else []),
         "",
         "[cluster]",
-        f"seeds = {json.dumps([other.called for other in plan.nodes if other.name != node.name])}",
+        f"seeds = {json.dumps([peer.called for peer in plan.nodes if peer.name != node.name])}",
         *([f"region_proxies = {json.dumps(plan.proxies)}"] if plan.proxies else []),
         "",
         "[s3]",
@@ -310,7 +311,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "customer_keys_over_http = true  # safe only on loopback",
         "",
         *([f"[{listener}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
-        *_tls_lines(folder, node, listener),
+        *_format_tls(folder, node, listener),
         "[gateway]",
         "workers = 0  # the nodes share this machine's cores",
         "",
@@ -321,21 +322,24 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "[telemetry]",
         'log_format = "json"',
         "",
-        *_device_lines(folder.data(node.name).resolve(), plan.devices),
+        *_format_devices(folder.data(node.name).resolve(), plan.devices),
     ]
     write_whole(folder.config(node.name), "\n".join(lines))
 
 
-def _postgres_name(folder: DevFolder, plan: Plan, node: DevNode) -> str:
-    """Dwd 1.0 knows the door as "sql". It may have to read the file for as long as it can read the node's data."""
+def _choose_postgres_section(folder: DevFolder, plan: Plan, node: DevNode) -> str:
+    """Returns the config section name of the PostgreSQL listener.
+
+    dwd 1.0 calls it "sql", and that name is kept while 1.0 can still read the node's data.
+    """
     if not (node.sql and plan.supervision and plan.supervision.release.startswith("1.0.")):
         return "postgres"
     marker = folder.data(node.name) / "node.json"
     return "postgres" if marker.exists() and json.loads(marker.read_text())["format"] != 1 else "sql"
 
 
-def _tls_lines(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
-    """Plain HTTP stays open beside TLS, so that one can see a bucket refuse it."""
+def _format_tls(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
+    """Returns the TLS section. Plain HTTP stays enabled, so that users can see a bucket reject it."""
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
@@ -343,8 +347,8 @@ def _tls_lines(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
     return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", *sql, ""]
 
 
-def _device_lines(data: Path, devices: int) -> list[str]:
-    """One is what a node has unless told otherwise."""
+def _format_devices(data: Path, devices: int) -> list[str]:
+    """Returns the device sections. A single device is the default and needs none."""
     if devices == 1:
         return []
     paths = [data / "devices" / f"d{number}" for number in range(devices)]

@@ -1,4 +1,4 @@
-"""dwctl dev link: shows and harms the links between the regions of a development federation."""
+"""dwctl dev link: shows the links between development regions and injects faults into them."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def show(
 ) -> None:
     """Show the state and the transferred bytes of each link, per direction."""
     folder = folder_of(directory, context)
-    _show(sink, folder, _pairs(folder, one, other))
+    _show(sink, folder, _select_links(folder, one, other))
 
 
 @app.command(epilog="Example: dwctl dev link cut eu us")
@@ -62,7 +62,7 @@ def cut(
 def one_way(sink: Output, one: One, other: Other, directory: DirOption = None, context: ContextOption = None) -> None:
     """Cut a link in one direction: requests from the first region succeed, and those from the second are lost."""
     folder = folder_of(directory, context)
-    out, back = sorted(_pairs(folder, one, other), key=lambda pair: pair[0] != one.lower())
+    out, back = sorted(_select_links(folder, one, other), key=lambda pair: pair[0] != one.lower())
     links.change(
         folder, {out: lambda r: replace(r, state=LinkState.OPEN), back: lambda r: replace(r, state=LinkState.CUT)}
     )
@@ -108,9 +108,9 @@ def rate(
     _change(sink, folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
 
 
-def _pairs(folder: DevFolder, one: str | None, other: str | None) -> list[Pair]:
+def _select_links(folder: DevFolder, first: str | None, second: str | None) -> list[Pair]:
     plan = load_federation(folder)
-    ends = [plan.named(name) for name in (one, other) if name is not None]
+    ends = [plan.named(name) for name in (first, second) if name is not None]
     if len(set(ends)) < len(ends):
         raise InvalidArgument(
             "dev.no_such_link", "a region has no link to itself", hint="specify two different regions"
@@ -118,8 +118,10 @@ def _pairs(folder: DevFolder, one: str | None, other: str | None) -> list[Pair]:
     return [pair for pair in permutations(plan.regions, 2) if set(ends) <= set(pair)]
 
 
-def _change(sink: Output, folder: DevFolder, one: str | None, other: str | None, edit: Callable[[Rule], Rule]) -> None:
-    pairs = _pairs(folder, one, other)
+def _change(
+    sink: Output, folder: DevFolder, first: str | None, second: str | None, edit: Callable[[Rule], Rule]
+) -> None:
+    pairs = _select_links(folder, first, second)
     links.change(folder, dict.fromkeys(pairs, edit))
     _show(sink, folder, pairs)
 

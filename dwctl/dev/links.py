@@ -1,7 +1,7 @@
-"""Tells the relay of a development federation what to do to the links between regions.
+"""Sets the fault rules that the relay applies to links between development regions.
 
-Rules lie in a file, so only the directory's owner changes them. The relay reads it whenever somebody connects to its
-port, and answers with the bytes that it has carried: once the answer is there, the rules hold.
+The rules are in a file, so only the directory's owner can change them. The relay reloads it on each connection to its
+control port, then replies with byte counts. A reply therefore means that the rules are in effect.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ Pair = tuple[str, str]
 
 
 class LinkState(StrEnum):
-    """What becomes of the connections that one region makes to another."""
+    """How the relay treats connections from one region to another."""
 
     OPEN = "open"
     CUT = "cut"
-    """They fall silent, as when packets are lost."""
+    """Connections hang, as if packets were dropped."""
     RESET = "reset"
-    """They are closed at once."""
+    """Connections are closed immediately."""
 
 
 @frozen
 class Rule:
-    """What is done to one direction of a link. A rate of 0 is no limit."""
+    """The faults applied to one direction of a link. A rate of 0 means no limit."""
 
     state: LinkState = LinkState.OPEN
     delay_ms: float = 0.0
@@ -61,7 +61,7 @@ def read_rules(folder: DevFolder) -> dict[Pair, Rule]:
 
 
 def change(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) -> None:
-    """Changes rules, and returns once the relay obeys them. Raises what `carried` does."""
+    """Edits the rules and waits until the relay applies them. Raises Unavailable if it does not respond."""
     carried(folder)
     with folder.config(RELAY).open("rb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -21,12 +21,13 @@ if TYPE_CHECKING:
     from rich.live import Live
 
 RATE_SAMPLES = 6
-"""Seconds over which the rate of stored bytes is taken."""
+"""The number of one-second samples used to compute the write rate."""
 
 
 def watch(folder: DevFolder, document: dict[str, Any]) -> None:
-    """Show the cluster until interrupted, or until all its daemons were stopped by somebody else. Where output is not a
-    terminal the endpoint is printed, and nothing after it.
+    """Shows the cluster's status until interrupted, or until all daemons stop.
+
+    If the output is not a terminal, it prints only the connection details.
     """
     names = [node["name"] for node in document["nodes"]]
     console = Output().console()
@@ -49,7 +50,7 @@ def watch(folder: DevFolder, document: dict[str, Any]) -> None:
 
 
 def endpoint_lines(document: dict[str, Any]) -> list[str]:
-    """What a client needs."""
+    """Formats the S3 endpoint and credentials."""
     s3 = document["s3"]
     return [
         f"S3 endpoint  {s3['endpoint']}   (region {s3['region']})",
@@ -64,22 +65,22 @@ def running(folder: DevFolder, names: list[str]) -> bool:
 
 
 def _follow(folder: DevFolder, names: list[str], live: Live, console: Console, lines: list[str]) -> None:
-    """Refresh from one node as long as it answers. Raises DwError when it does not."""
+    """Keeps refreshing the view from one node. Raises DwError when that node stops responding."""
     from rich.console import Group
 
     samples: deque[tuple[float, int]] = deque(maxlen=RATE_SAMPLES)
     with connected(read_cluster(folder.cluster)) as client:
         while running(folder, names):
-            found = cluster_status(client)
-            samples.append((time.monotonic(), found.usage.bytes))
+            status = cluster_status(client)
+            samples.append((time.monotonic(), status.usage.bytes))
             head = [*lines, f"storing {rate(samples)}   Ctrl-C stops the cluster and keeps the data", ""]
             height = console.height - len(head) - 1
-            page = status_page.for_people(found, width=console.width, height=height)
+            page = status_page.for_people(status, width=console.width, height=height)
             live.update(Group(*head, page), refresh=True)
             time.sleep(REFRESH_SECONDS)
 
 
 def rate(samples: deque[tuple[float, int]]) -> str:
-    """Growth of the stored bytes over the samples (seconds, bytes), a second."""
+    """Formats the growth of stored bytes per second, from (seconds, bytes) samples."""
     (start, first), (end, last) = samples[0], samples[-1]
     return f"{format_bytes(int(max(0, last - first) / (end - start)) if end > start else 0)}/s"

@@ -1,4 +1,4 @@
-"""The daemons of a development cluster as processes: start, signal, wait; state lives in pid files and /proc."""
+"""Starts, signals and waits for development daemons, using PID files and /proc."""
 
 from __future__ import annotations
 
@@ -39,21 +39,23 @@ def supervision(folder: DevFolder) -> Supervision | None:
     return load_plan(folder).supervision if folder.plan.exists() else None
 
 
-def _run_command(folder: DevFolder) -> list[str]:
-    if (found := supervision(folder)) is None:
+def _build_run_command(folder: DevFolder) -> list[str]:
+    if (settings := supervision(folder)) is None:
         return daemon("run")
-    return daemon("slot", "run", "--slots", found.slots, "--initial", found.release)
+    return daemon("slot", "run", "--slots", settings.slots, "--initial", settings.release)
 
 
 def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervision | None = None) -> str:
-    """Run a short `dwd` command; its standard output. Raises DwError with what it said. What is secret goes in through
-    `stdin`: arguments can be read by everybody. With `supervision` the release that founds the cluster runs it.
+    """Runs a short `dwd` command and returns its output. Raises DwError with its message on failure.
+
+    Pass secrets through `stdin`, because any user can see arguments. With `supervision`, the cluster's initial release
+    runs the command.
     """
     command = daemon(*arguments)
     if supervision is not None:
         command[:1] = [f"{supervision.slots}/{supervision.release}/bin/python", "-P"]
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             command, capture_output=True, text=True, check=False, timeout=COMMAND_SECONDS, input=stdin
         )
     except subprocess.TimeoutExpired as error:
@@ -62,29 +64,29 @@ def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervisio
             f"dwd {arguments[0]} took more than {COMMAND_SECONDS:.0f} s",
             hint="run the same command again",
         ) from error
-    if done.returncode != 0:
-        text = (done.stderr or done.stdout).strip()
+    if result.returncode != 0:
+        text = (result.stderr or result.stdout).strip()
         raise DwError(
             "dev.command_failed",
             f"dwd {arguments[0]} failed: {text[-2_000:]}",
             hint="fix the error, then run the same command again",
         )
-    return done.stdout
+    return result.stdout
 
 
 def live_pid(folder: DevFolder, name: str) -> int | None:
-    """The pid of the node's daemon, or None; a pid that was reused by another program does not count."""
+    """Returns the daemon's PID, or None if it has exited or another program has reused the PID."""
     try:
         pid = int(folder.pid(name).read_text())
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
     except (OSError, ValueError):
         return None
     mine = str(folder.config(name).resolve()).encode() in command
-    return pid if mine and _state_letter(pid) not in {"Z", "X", ""} else None
+    return pid if mine and _read_state_letter(pid) not in {"Z", "X", ""} else None
 
 
 def adopt(folder: DevFolder, names: list[str]) -> None:
-    """Find daemons whose pid nobody wrote down: whoever started them was killed in between."""
+    """Writes missing PID files for running daemons whose launcher was killed before it could write them."""
     missing = {str(folder.config(n).resolve()).encode(): n for n in names if live_pid(folder, n) is None}
     for entry in Path("/proc").glob("[0-9]*") if missing else ():
         try:
@@ -96,7 +98,7 @@ def adopt(folder: DevFolder, names: list[str]) -> None:
             write_whole(folder.pid(name), f"{entry.name}\n")
 
 
-def _state_letter(pid: int) -> str:
+def _read_state_letter(pid: int) -> str:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
     except (OSError, IndexError):
@@ -107,21 +109,20 @@ def process_state(folder: DevFolder, name: str) -> ProcessState:
     pid = live_pid(folder, name)
     if pid is None:
         return ProcessState.STOPPED
-    return ProcessState.PAUSED if _state_letter(pid) == "T" else ProcessState.RUNNING
+    return ProcessState.PAUSED if _read_state_letter(pid) == "T" else ProcessState.RUNNING
 
 
 def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
-    """Start the node's daemon detached from this terminal, unless it runs. Returns its pid.
+    """Starts the node's daemon in a new session unless it is running, and returns its PID.
 
-    `command` runs a node once `--config FILE` is added: `dwd run` if empty. A test may give another, with `run` among
-    its words.
+    `command` defaults to `dwd run`, and `--config FILE` is appended. A custom command must contain the argument `run`.
     """
     adopt(folder, [name])
     if (pid := live_pid(folder, name)) is not None:
         return pid
     with folder.log(name).open("ab") as log:
         process = subprocess.Popen(
-            [*(command or _run_command(folder)), "--config", str(folder.config(name).resolve())],
+            [*(command or _build_run_command(folder)), "--config", str(folder.config(name).resolve())],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
@@ -133,7 +134,7 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
 
 
 def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
-    """Signals a supervisor together with all that it started. Raises Unavailable when the node does not run."""
+    """Signals the daemon, or a supervisor's whole process group. Raises Unavailable if the node is not running."""
     pid = live_pid(folder, name)
     if pid is None:
         raise Unavailable(
@@ -148,7 +149,7 @@ def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
 
 
 def wait_gone(folder: DevFolder, names: list[str], seconds: float) -> list[str]:
-    """Wait for the daemons to end; the names of those that still run."""
+    """Waits for the daemons to exit, and returns the names of those still running."""
     deadline = time.monotonic() + seconds
     while (left := [n for n in names if live_pid(folder, n) is not None]) and time.monotonic() < deadline:
         _reap()
@@ -157,7 +158,7 @@ def wait_gone(folder: DevFolder, names: list[str], seconds: float) -> list[str]:
 
 
 def _reap() -> None:
-    """Collect ended children of this process, which would otherwise look alive as zombies."""
+    """Reaps exited children of this process, which would otherwise look alive as zombies."""
     try:
         while os.waitpid(-1, os.WNOHANG)[0]:
             continue
@@ -166,7 +167,7 @@ def _reap() -> None:
 
 
 def stop(folder: DevFolder, names: list[str]) -> list[str]:
-    """SIGTERM (waking paused ones), then SIGKILL for those that do not end; the names that needed killing."""
+    """Sends SIGTERM and SIGCONT, then SIGKILL after a timeout. Returns the names that needed SIGKILL."""
     adopt(folder, names)
     for name in names:
         _send(folder, name, signal.SIGTERM)
@@ -179,7 +180,7 @@ def stop(folder: DevFolder, names: list[str]) -> list[str]:
 
 
 def _send(folder: DevFolder, name: str, number: signal.Signals) -> None:
-    """To the node's daemon, if there is one; it may end at any moment by itself."""
+    """Signals the node's daemon, and ignores one that has already exited."""
     pid = live_pid(folder, name)
     if pid is not None:
         with suppress(ProcessLookupError):
@@ -187,7 +188,7 @@ def _send(folder: DevFolder, name: str, number: signal.Signals) -> None:
 
 
 def log_tail(folder: DevFolder, name: str) -> str:
-    """The last lines the daemon logged, for error messages."""
+    """Returns the last lines the daemon logged, for error messages."""
     try:
         return "\n".join(folder.log(name).read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:])
     except OSError:
@@ -195,7 +196,7 @@ def log_tail(folder: DevFolder, name: str) -> str:
 
 
 def require_down(folder: DevFolder, how: str) -> None:
-    """Raises Conflict while a daemon runs. `how` says what it lacks."""
+    """Raises Conflict if any daemon is running. `how` completes the message, as in "without TLS"."""
     if any(live_pid(folder, name) for name in daemon_names(folder)):
         hint = f"stop it first: `dwctl dev down --dir {shell_word(folder.root)}`"
         raise Conflict("dev.running", f"this cluster is running {how}", hint=hint)

@@ -1,6 +1,6 @@
 """Carries every connection between the regions of a development federation, and cuts, delays or slows them.
 
-It has a port for each node and each region that calls it, so it knows who speaks without looking into TLS.
+It has a port for each node and each region that calls it, so it knows the caller without inspecting TLS.
 """
 
 from __future__ import annotations
@@ -20,13 +20,16 @@ from dwd.runtime.tcp_proxy import PIECE_BYTES_MAX, Shaper, forward
 
 HOST = "127.0.0.1"
 PIECES_MAX = 256
-"""So many pieces may be on their way in one direction of a connection."""
+"""The most chunks in flight in one direction of a connection."""
 SILENCE_SECONDS_MAX = 120.0
-"""A connection whose bytes wait this long at a cut is given up, as TCP does in the end."""
+"""A connection that is blocked this long by a cut link is dropped, like a TCP timeout."""
 
 
 class Way:
-    """One direction of a link. Its state rules the connections made along it; delay and rate rule the bytes."""
+    """One direction of a link.
+
+    Its state applies to connections opened in that direction. Delay and rate apply to bytes sent in that direction.
+    """
 
     def __init__(self) -> None:
         self.rule = Rule()
@@ -48,7 +51,7 @@ class Way:
                 caller.transport.abort()
 
     async def passable(self) -> None:
-        """Waits while the way is cut. Raises OSError when the connection has to end."""
+        """Waits while the link is cut. Raises OSError when the connection has to end."""
         while self.rule.state is LinkState.CUT:
             await asyncio.wait_for(self._not_cut.wait(), SILENCE_SECONDS_MAX)
         if self.rule.state is LinkState.RESET:
@@ -56,7 +59,7 @@ class Way:
 
 
 async def carry(out: Way, back: Way, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Joins one caller to the node at `port` until either hangs up."""
+    """Proxies one connection to the node at `port` until either side closes it."""
     out.callers.add(writer)
     try:
         await out.passable()
@@ -73,17 +76,17 @@ async def serve(config: Path) -> None:
     settings = tomllib.loads(await asyncio.to_thread(config.read_text))
     ways: dict[Pair, Way] = {(route["source"], route["target"]): Way() for route in settings["route"]}
 
-    def obey() -> None:
+    def reload_rules() -> None:
         rules = read_rules(DevFolder(root=config.parent.parent))
         for pair, way in ways.items():
             way.obey(rules.get(pair, Rule()))
 
     def answer(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer):
-            obey()
+            reload_rules()
             writer.write(json.dumps([[*pair, way.shaper.carried_bytes] for pair, way in ways.items()]).encode())
 
-    obey()
+    reload_rules()
     async with AsyncExitStack() as servers:
         for route in settings["route"]:
             source, target = route["source"], route["target"]

@@ -29,12 +29,12 @@ class Chosen:
 
 
 def folder_of(chosen: Path | None, context: str | None) -> DevFolder:
-    """Returns the folder named by --dir, or that of the context's cluster, or of the federation around that."""
+    """Returns --dir if given. Otherwise returns the directory of the context's federation or cluster."""
     if chosen is not None:
         return DevFolder(root=chosen)
     root = find_cluster(context).path.parent
-    around = DevFolder(root=root.resolve().parent)
-    return around if around.federation.exists() else DevFolder(root=root)
+    parent = DevFolder(root=root.resolve().parent)
+    return parent if parent.federation.exists() else DevFolder(root=root)
 
 
 def choose(folder: DevFolder, wanted: str) -> Chosen:

@@ -1,4 +1,4 @@
-"""The certificate with which a development cluster serves S3 over TLS. It signs itself, and holds for loopback only."""
+"""Creates the self-signed loopback certificate that a development cluster uses for S3 over TLS."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from dwctl.files import write_whole
 from dwctl.renewal import new_key
 
 LIFE = timedelta(days=825)
-"""Some clients accept no longer one."""
+"""Some clients reject certificates with a longer lifetime."""
 
 
 def offer_tls(folder: DevFolder) -> None:
-    """Makes the certificate unless it is there. Raises Conflict while daemons run without it."""
+    """Creates the certificate if it is missing. Raises Conflict if daemons are running without it."""
     if folder.s3_certificate.exists():
         return
     processes.require_down(folder, "without TLS")

@@ -1,1 +1,1 @@
-"""The pages of `dwctl doctor` and `dwctl debug perf`, and the collecting of support bundles."""
+"""Renders the output of `dwctl doctor` and `dwctl debug perf`, and collects support bundles."""

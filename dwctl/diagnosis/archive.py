@@ -1,4 +1,4 @@
-"""The file of a support bundle: a gzipped tar of plain text, with a manifest of what is in it and what is not.
+"""Writes a support bundle: a gzipped tar of text files, with a manifest of included and missing items.
 
 Invariants: the pieces take at most `bytes_max` before compression; an archive that was not finished is removed.
 """
@@ -39,7 +39,7 @@ The bundle contains no object data. It may contain addresses and the names of bu
 
 
 class Archive:
-    """`add` and `miss` may be called from several threads."""
+    """A support bundle being written. `add` and `miss` are thread-safe."""
 
     def __init__(self, tar: tarfile.TarFile, *, bytes_max: int, redacting: bool) -> None:
         self._tar = tar
@@ -53,7 +53,7 @@ class Archive:
         self.missing: dict[str, str] = {}
 
     def add(self, name: str, text: str, *, cut_bytes: int = 0) -> None:
-        """Adds the piece, or lists it as missing where it does not fit."""
+        """Adds a file, or records it as missing if it would exceed the size limit."""
         text, secrets = redact_text(text) if self._redacting else (text, 0)
         content = text.encode()
         with self._lock:
@@ -80,9 +80,9 @@ class Archive:
         }
 
     def finish(self) -> None:
-        care = "Secrets were redacted." if self._redacting else "Secrets were NOT redacted."
+        redaction = "Secrets were redacted." if self._redacting else "Secrets were NOT redacted."
         missing = "".join(f"  {name}: {why}\n" for name, why in sorted(self.missing.items())) or "  nothing\n"
-        head = f"Support bundle of a dwd cluster, created {format_time(self._now * 1000)}. {care}"
+        head = f"Support bundle of a dwd cluster, created {format_time(self._now * 1000)}. {redaction}"
         self._write("README.txt", f"{head}\n\n{GUIDE}\nMissing:\n{missing}".encode())
         self._write("manifest.json", json.dumps(self.manifest(), indent=1).encode())
 
@@ -100,7 +100,7 @@ def new_archive(path: Path, *, bytes_max: int, redacting: bool) -> Iterator[Arch
     except FileExistsError:
         raise AlreadyExists("bundle.exists", f"{path} already exists", hint="specify another file") from None
     except OSError as error:
-        raise _unwritable(path, error) from error
+        raise _make_write_error(path, error) from error
     try:
         with os.fdopen(descriptor, "wb") as file, tarfile.open(fileobj=file, mode="w:gz", compresslevel=6) as tar:
             archive = Archive(tar, bytes_max=bytes_max, redacting=redacting)
@@ -109,9 +109,9 @@ def new_archive(path: Path, *, bytes_max: int, redacting: bool) -> Iterator[Arch
     except BaseException as error:
         path.unlink(missing_ok=True)
         if isinstance(error, OSError):
-            raise _unwritable(path, error) from error
+            raise _make_write_error(path, error) from error
         raise
 
 
-def _unwritable(path: Path, error: OSError) -> StorageFailed:
+def _make_write_error(path: Path, error: OSError) -> StorageFailed:
     return StorageFailed("bundle.unwritable", f"cannot write {path}: {error.strerror}", hint="specify another file")

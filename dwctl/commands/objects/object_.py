@@ -104,7 +104,7 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
 def _receive_chunks(
     parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, on_size: object
 ) -> Iterator[bytes]:
-    """Chunks of the object. Raises Corrupt when length or (single-part) MD5 is not what the head said."""
+    """Yields the object's chunks. Raises Corrupt if the size or single-part MD5 differs from the header."""
     expected: admin_pb2.Object | None = None
     received, digest = 0, hashlib.md5(usedforsecurity=False)
     for part in parts:

@@ -101,7 +101,7 @@ def cp(
 
 
 def _parse_location(text: str, *, recursive: bool) -> tuple[str, str] | None:
-    """Returns bucket and key, or None for a path of this machine. A prefix ends in a slash, as a directory would."""
+    """Splits a dwd:// URL into bucket and key, or returns None for a local path. A prefix gets a trailing slash."""
     if text.startswith("s3://"):
         raise InvalidArgument(
             "dwctl.cp_scheme",

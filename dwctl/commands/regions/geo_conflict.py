@@ -113,9 +113,9 @@ def show(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument,
     compared = difflib.ndiff(_format_preview(conflict.current), _format_preview(conflict.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
     sink.value(as_document(conflict), "\n".join(map(visible, lines)))
-    arguments = f"{bucket} {shell_word(key)} --id {conflict.id} --seen {conflict.seen}"
+    selector = f"{bucket} {shell_word(key)} --id {conflict.id} --seen {conflict.seen}"
     sink.note(
-        f"next: dwctl geo conflict resolve {arguments} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
+        f"next: dwctl geo conflict resolve {selector} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
     )
 
 

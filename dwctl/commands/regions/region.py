@@ -281,11 +281,11 @@ def merge_bucket(
     plan = client.ask(client.regions.MergeBucket, request(bucket=bucket, dry_run=True))
     lines = [
         (
-            f"objects in {source.owner}'s bucket {bucket} from region {source.made_in} move to {plan.owner}'s bucket in "
+            f"objects in {twin.owner}'s bucket {bucket} from region {twin.made_in} move to {plan.owner}'s bucket in "
             "this region"
         )
-        + (f"; differences: {', '.join(source.differences)}" if source.differences else "")
-        for source in plan.merged
+        + (f"; differences: {', '.join(twin.differences)}" if twin.differences else "")
+        for twin in plan.merged
     ]
     lines.append("this region's policy and lifecycle rules will apply to them, and a former owner's notifications stop")
     lines.append("a key that was written or deleted in both buckets becomes a conflict, and the later change wins")
