@@ -1,9 +1,9 @@
-"""Finding nodes that answer: they are asked in order, the next one as soon as one refuses or is slow.
+"""Finds responsive nodes by probing them in order, moving on as soon as one refuses or is slow.
 
-So a dead first node costs nothing, and a paused one a quarter of a second, where waiting for each in turn took seconds.
+A dead first node therefore adds no delay, and a paused one adds a quarter of a second.
 
-Hazard: a channel's connectivity is not watched for this. grpc watches it in a thread of its own, which prints a
-traceback when the channel is closed between two of its looks; a call that is under way is cancelled quietly.
+Hazard: do not watch channel connectivity instead. grpc polls it in a thread that prints a traceback if the channel
+closes between polls. A pending call is canceled quietly.
 """
 
 from __future__ import annotations
@@ -21,19 +21,20 @@ from dwd.base.frozen import frozen
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 
 NEXT_SECONDS = 0.25
-"""How long one may be silent before the next is tried beside it."""
+"""How long to wait for a node before also probing the next."""
 CONNECT_SECONDS = 3.0
-"""How long the last ones tried may be silent."""
+"""How long to wait for a response after the last node was probed."""
 REFUSED_SECONDS = 1.0
-"""How long to go on when all refuse: a daemon that is being started anew listens by then."""
+"""How long to keep trying when all nodes refuse, so that a restarting daemon can begin listening."""
 _SILENT = {grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 
 
 @frozen
 class Answering:
-    """A node that answers. `epoch`: of quorum recovery, 0 where it knows of none, -1 where it would not tell.
+    """A node that responded to the probe.
 
-    `authorities` are the certificates (PEM) that the node trusts by what control says; empty where it does not know.
+    `epoch` is its recovery epoch: 0 if there was no recovery, or -1 if the probe returned an error. `authorities` holds
+    the trusted CA certificates (PEM) from the control group, or is empty if unknown.
     """
 
     address: str
@@ -41,13 +42,13 @@ class Answering:
     epoch: int
     authorities: bytes = b""
     stale: bool = False
-    """It refuses most calls with meta.control_stale."""
+    """Whether the node rejects most calls with meta.control_stale."""
     version: str = ""
-    """Its release; empty where it does not tell."""
+    """The node's release, or empty if it was not reported."""
 
 
 class Dial:
-    """Channels to `addresses`; `close` closes every one."""
+    """Probes `addresses` and owns the resulting channels until `close`."""
 
     def __init__(
         self, addresses: Sequence[str], credentials: grpc.ChannelCredentials, options: Sequence[tuple[str, Any]]
@@ -57,12 +58,12 @@ class Dial:
         self._untried = deque(addresses)
         self._channels: dict[str, grpc.Channel] = {}
         self._settled: set[str] = set()
-        """Those that answered or refused."""
+        """The addresses that responded or refused the connection."""
         self._tried_at = 0.0
         self._events: SimpleQueue[tuple[str, Any]] = SimpleQueue()
 
     def answering(self) -> Iterator[Answering]:
-        """Yields nodes as they answer, until nobody is left who may. Stale ones come last: they can only look."""
+        """Yields nodes as they respond. Stale nodes come last, because they allow only inspection."""
         stale = []
         for node in islice(self._answers(), len(self._untried)):
             if node.stale:
@@ -79,7 +80,7 @@ class Dial:
             except Empty:
                 if not self._untried:
                     return
-                self._try(self._untried.popleft())
+                self._open_channel(self._untried.popleft())
                 continue
             code = call.code()
             if code is grpc.StatusCode.UNAVAILABLE:
@@ -102,13 +103,13 @@ class Dial:
         for channel in self._channels.values():
             channel.close()
 
-    def _try(self, address: str) -> None:
+    def _open_channel(self, address: str) -> None:
         self._channels[address] = grpc.secure_channel(address, self._credentials, options=self._options)
         self._tried_at = time.monotonic()
         self._ask(address, wait=False)
 
     def _ask(self, address: str, *, wait: bool) -> None:
-        """The cheapest question there is. `wait`: until somebody listens there, instead of being told at once."""
+        """Sends a cheap probe RPC. With `wait`, it waits for a listener instead of failing immediately."""
         stub: Any = consensus_pb2_grpc.ConsensusStub(self._channels[address])
         call = stub.TellEpoch.future(consensus_pb2.TellEpochRequest(), timeout=CONNECT_SECONDS, wait_for_ready=wait)
         call.add_done_callback(lambda call: self._events.put((address, call)))

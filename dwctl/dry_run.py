@@ -1,4 +1,4 @@
-"""The dry run of verbs that have none of their own: it stops at the first change, and says what that would send."""
+"""Implements the generic --dry-run: stops at a command's first change and shows the request it would send."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _SECRET = re.compile(r"secret|token|identity|password|credential")
 
 
 class Withheld(Exception):
-    """Ends a verb in place of its first change. It is no DwError, so that no verb takes it for a failure."""
+    """Raised instead of a command's first change. It is not a DwError, so commands do not treat it as a failure."""
 
     def __init__(self, would: str, details: Mapping[str, Any]) -> None:
         super().__init__(would)
@@ -36,18 +36,18 @@ class Withheld(Exception):
 
 
 def withhold(request: Message | Iterator[Message]) -> None:
-    """Raises Withheld in a dry run. Of a stream it shows the first message, which names what is sent.
+    """Raises Withheld in a dry run. For a stream, it shows the first message, which describes the upload.
 
-    Raises InvalidArgument if --plan was given and this use of the verb has planned nothing.
+    Raises InvalidArgument if --plan was given but no job plan has matched it.
     """
     if current().plan and not current().plan_matched:
         raise InvalidArgument("dwctl.no_plan", "this command starts no job, so it has no plan", hint="omit --plan")
     if current().dry_run:
         first = next(request) if isinstance(request, Iterator) else request
-        raise Withheld(f"send {first.DESCRIPTOR.name}", _shown_fields(first))
+        raise Withheld(f"send {first.DESCRIPTOR.name}", _redact_fields(first))
 
 
-def _shown_fields(message: Message) -> dict[str, Any]:
+def _redact_fields(message: Message) -> dict[str, Any]:
     """Returns the fields that are set, without secrets and without bytes."""
     fields: dict[str, Any] = {}
     for field, value in message.ListFields():
@@ -58,5 +58,7 @@ def _shown_fields(message: Message) -> dict[str, Any]:
         elif field.message_type is None or field.message_type.GetOptions().map_entry:
             fields[field.name] = field_value(message, field)
         else:
-            fields[field.name] = [_shown_fields(one) for one in value] if field.is_repeated else _shown_fields(value)
+            fields[field.name] = (
+                [_redact_fields(item) for item in value] if field.is_repeated else _redact_fields(value)
+            )
     return fields

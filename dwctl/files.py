@@ -1,4 +1,4 @@
-"""Writing files that others read at the same time."""
+"""Writes files atomically and turns file errors into usage errors."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ BAD_FILE = "dwctl.file"
 
 @contextmanager
 def replacing(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
-    """Replace `path` in one step: readers see the old or the new, never a part; `mode` holds from the first instant."""
+    """Yields a stream that atomically replaces `path` on success. The file has `mode` from its creation."""
     scratch = path.parent / f".{path.name}.{os.getpid()}"
     scratch.unlink(missing_ok=True)
     try:
@@ -29,14 +29,14 @@ def replacing(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
 
 
 def write_whole(path: Path, content: str, *, mode: int = 0o644) -> None:
-    """Writes a text as `replacing` does."""
+    """Atomically replaces a file with the given text."""
     with replacing(path, mode=mode) as stream:
         stream.write(content.encode())
 
 
 @contextmanager
 def blaming(path: Path | str, *, code: str = BAD_FILE) -> Iterator[None]:
-    """Raises InvalidArgument in place of what goes wrong with a file that the operator named."""
+    """Converts an OSError into an InvalidArgument that names the operator's file."""
     try:
         yield
     except OSError as error:

@@ -11,7 +11,7 @@ from typing import Any
 SCHEMA_VERSION = 1
 """It rises when a field of any document is removed or changes its meaning. New fields do not raise it."""
 HANDLES = ("id", "job", "token", "secret")
-"""The fields that --quiet prints of a single answer: a script needs them next, and some are shown only once."""
+"""The fields that --quiet prints for a single result. Scripts need them next, and some are shown only once."""
 
 
 def versioned(document: Mapping[str, Any]) -> dict[str, Any]:
@@ -23,21 +23,23 @@ def json_line(document: Mapping[str, Any]) -> str:
 
 
 def yaml_text(document: Mapping[str, Any]) -> str:
-    """Returns what the JSON holds, with the marker that begins a document: a verb may print many."""
+    """Returns the document as YAML. It starts with `---`, because a command may print several."""
     import yaml
 
     class Dumper(yaml.SafeDumper):
         """Writes a Decimal with all its digits, and otherwise the values that JSON has."""
 
     Dumper.add_representer(Decimal, lambda to, value: to.represent_scalar("tag:yaml.org,2002:float", f"{value:f}"))
-    return yaml.dump(_plain(versioned(document)), Dumper=Dumper, sort_keys=False, explicit_start=True).rstrip("\n")
+    return yaml.dump(_to_plain_data(versioned(document)), Dumper=Dumper, sort_keys=False, explicit_start=True).rstrip(
+        "\n"
+    )
 
 
-def _plain(value: object) -> object:
+def _to_plain_data(value: object) -> object:
     if isinstance(value, dict):
-        return {str(name): _plain(one) for name, one in value.items()}
+        return {str(name): _to_plain_data(item) for name, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_plain(one) for one in value]
+        return [_to_plain_data(item) for item in value]
     return value if isinstance(value, Decimal) else json.loads(json.dumps(value))
 
 

@@ -1,4 +1,4 @@
-"""Lets a verb that has started other processes clean up when it is told to end."""
+"""Lets a command clean up its child processes when it receives a termination signal."""
 
 from __future__ import annotations
 

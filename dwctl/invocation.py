@@ -1,9 +1,9 @@
-"""What the options that all verbs share say about this run of dwctl.
+"""Holds the global options of the running command.
 
-`dwctl.cmdline.shared` sets it around a verb. The sink, the client and the follower of jobs read it, so that no verb
-has to pass these options on.
+`dwctl.cmdline.shared` sets them around each command. Output, client and job code read them here, so commands need not
+pass them on.
 
-Hazard: it is a global and no context variable, because a thread that a verb starts must see a dry run too.
+Hazard: this is a global rather than a context variable, because a command's threads must also see a dry run.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from enum import StrEnum
 
 
 class Form(StrEnum):
-    """How answers are printed."""
+    """The output format."""
 
     PEOPLE = "people"
     JSON = "json"
@@ -28,27 +28,27 @@ class Form(StrEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Invocation:
-    """The shared options of one command line, and what has come of them so far."""
+    """The global options of one command line, and the state collected while it runs."""
 
     form: Form = Form.PEOPLE
     raw_csv: bool = False
-    """A program reads the CSV, so cells that begin like formulas stay as they are."""
+    """Whether to leave formula-like CSV cells unescaped, for programs."""
     dry_run: bool = False
-    """The verb has no dry run of its own, and is to stop before its first change."""
+    """Whether to stop before the first change. It applies to commands without their own dry run."""
     plan: str = ""
     """The hash or the file of the only plan that may be started."""
     timeout_seconds: float = math.inf
     upgrading: bool = False
-    """The verb is one of `dwctl upgrade`, which expects nodes of an earlier release."""
+    """Whether this is a `dwctl upgrade` command, which expects nodes of an earlier release."""
     plan_matched: bool = False
-    """A job's plan was found to be the one that `plan` names. Until then nothing may be changed."""
+    """Whether a job's plan has matched `plan`. No change is allowed before that."""
     csv_header: list[str] = field(default_factory=list)
-    """The header that was printed last. A verb that prints row after row does not repeat it."""
+    """The last CSV header printed, so that streamed rows do not repeat it."""
     warned: set[str] = field(default_factory=set)
-    """What was said of the nodes' releases. A verb that connects again and again says each thing once."""
+    """The release warnings already printed, so that reconnecting does not repeat them."""
 
     def deadline(self, otherwise_seconds: float = math.inf) -> float:
-        """Returns when a wait that begins now is given up, by the monotonic clock."""
+        """Returns the monotonic deadline for a wait that starts now, using --timeout if it was given."""
         return time.monotonic() + (otherwise_seconds if math.isinf(self.timeout_seconds) else self.timeout_seconds)
 
 
@@ -56,7 +56,7 @@ _running: list[Invocation] = []
 
 
 def current() -> Invocation:
-    """Returns the invocation that runs, or the defaults outside of a verb."""
+    """Returns the current invocation, or the defaults if no command is running."""
     return _running[-1] if _running else Invocation()
 
 

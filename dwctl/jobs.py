@@ -1,9 +1,10 @@
-"""What every verb does that starts a job: show the plan, ask, start, follow.
+"""Plans, confirms, starts and follows jobs on behalf of commands.
 
-A job outlives whoever started it: an interrupt leaves it running, and a node that goes away is replaced by another one
-to ask. Exit codes: 0 done, 1 failed, 4 refused by a safety check or by whoever was asked, 6 not over yet, 8 the plan
-changed meanwhile, another operator came first, or the job was cancelled. A verb that was told not to wait (`--no-wait`)
-prints the id and exits 0: the job was started, which is all it was asked for.
+An interrupt leaves the job running. If the watched node fails, another is used.
+
+Exit codes: 0 done, 1 failed, 4 refused by a safety check or the operator, 6 not finished. Code 8 means that the plan
+changed, another operator came first, or the job was canceled. With `--no-wait`, the command prints the job ID and exits
+0.
 """
 
 from __future__ import annotations
@@ -36,13 +37,13 @@ PaceOption = Annotated[int, typer.Option(min=0, max=100, help="Seconds to pause 
 More = Callable[[str], Mapping[str, object]]
 """Returns further fields for the JSON of a job that is done."""
 WATCH_SECONDS = 15.0
-"""A watch is begun anew so often. That is how a node is noticed that has frozen with its connection open."""
+"""How often a watch is restarted. This detects a node that hangs with its connection open."""
 LOOK_SECONDS_MIN = 1.0
-"""Even `--timeout 0s` gives a node this long to say how the job is."""
+"""The minimum time a node gets to report the job's status, even with `--timeout 0s`."""
 AGAIN_SECONDS = 1.0
-"""Between tries to reach another node."""
+"""The delay before trying another node."""
 SILENT_SECONDS_MAX = 120.0
-"""How long no node may answer before following is given up; the job goes on."""
+"""How long to keep following while no node responds. The job itself continues."""
 OVERTAKEN = frozenset({"job.plan_changed", "upgrade.under_way"})
 """A job fails with these codes when another operator came first."""
 
@@ -75,18 +76,18 @@ def run_job(
     more: More | None = None,
     destroys: str = "",
 ) -> jobs_pb2.JobInfo | None:
-    """Print the plan, ask, start, follow. The job once it is done and that was printed; None after a dry run.
+    """Shows the plan, confirms it, and runs the job. Returns the finished job, or None after a dry run.
 
-    `destroys` names what the job destroys. Whoever is asked must type that name.
+    If `destroys` names a resource, the operator must type that name to confirm.
 
-    Raises what planning and starting raise; DwError when the job failed, Conflict when it was cancelled, typer.Exit
-    with the id printed without `wait`, OutcomeUnknown when nobody can be asked any more.
+    Besides planning and start errors, it raises DwError on failure, Conflict on cancellation, and OutcomeUnknown if no
+    node responds. Without `wait`, it prints the ID and raises typer.Exit.
     """
     request = client.jobs_pb.StartJobRequest(
         kind=kind, arguments=job_arguments(kind, arguments, sink), force=flags.force
     )
     plan = ask_plan(client, request)
-    agreed = _named_plan(client, plan)
+    agreed = _match_plan_option(client, plan)
     if flags.dry_run or current().dry_run:
         _print_plan(plan, sink)
         return None
@@ -108,12 +109,12 @@ def start_job(
     force: bool = False,
     agreed: str = "",
 ) -> str:
-    """The job's id, for whoever shows its own plan or none. `agreed`: the hash of a plan that was shown."""
+    """Starts a job without prompting and returns its ID. `agreed` is the hash of a plan that the caller showed."""
     request = client.jobs_pb.StartJobRequest(kind=kind, arguments=job_arguments(kind, arguments, sink), force=force)
     if current().dry_run:
         _print_plan(ask_plan(client, request), sink)
         raise typer.Exit
-    named = _named_plan(client, ask_plan(client, request)) if current().plan else None
+    named = _match_plan_option(client, ask_plan(client, request)) if current().plan else None
     return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
 
 
@@ -123,7 +124,7 @@ def given(**arguments: str) -> dict[str, str]:
 
 
 def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
-    """Returns the arguments as jobs keep them, and says how an instant was read. Raises InvalidArgument."""
+    """Normalizes the job's arguments, and prints how --at was interpreted. Raises InvalidArgument."""
     from dwctl.credentials import now_unix_ms
     from dwd.base.instants import interpretation
     from dwd.base.job_arguments import normalized
@@ -134,7 +135,7 @@ def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str
     return arguments
 
 
-def _named_plan(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
+def _match_plan_option(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | None:
     """Returns the plan if --plan names it, and None without that option. Raises Conflict if it names another."""
     if not current().plan:
         return None
@@ -185,7 +186,7 @@ def _start(
 
 
 def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
-    """The job once it is over, its way there shown. Raises as `states` does; an interrupt leaves it running."""
+    """Shows a job's progress and returns its final state. Raises like `states`. An interrupt leaves it running."""
     last: jobs_pb2.JobInfo | None = None
     try:
         with display(sink) as show:
@@ -199,12 +200,12 @@ def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
         )
         raise
     if last is None or not last.over:
-        raise _not_over(job, f"{job} has not finished yet")
+        raise _make_unfinished_error(job, f"{job} has not finished yet")
     return last
 
 
 def concluded(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> jobs_pb2.JobInfo:
-    """Print what a job that is over came to. Raises as `require_done` does."""
+    """Prints a finished job's result. Raises like `require_done`."""
     require_done(job)
     document = {**as_document(job), **(more(job.job) if more else {})}
     sink.value(document, f"{job.job} done" + (f": {job.result}" if job.result else ""))
@@ -212,7 +213,7 @@ def concluded(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> 
 
 
 def require_done(job: jobs_pb2.JobInfo) -> None:
-    """Raises JobFailed when a job that is over failed, and Conflict when it was cancelled or overtaken."""
+    """Raises JobFailed if the job failed, and Conflict if it was canceled or another operator came first."""
     see = f"see `dwctl job show {job.job}`"
     if job.state == "failed":
         kind = Conflict if job.error_code in OVERTAKEN else JobFailed
@@ -222,49 +223,49 @@ def require_done(job: jobs_pb2.JobInfo) -> None:
 
 
 def states(client: Client, job: str, show: Show, *, deadline: float | None = None) -> Iterator[jobs_pb2.JobInfo]:
-    """Yields the job whenever it changed, until it is over. Another node is asked when one goes away.
+    """Yields each update of a job until it finishes, switching nodes if one fails.
 
     Raises NotFound; OutcomeUnknown with the job's id after --timeout, and when nobody answers for SILENT_SECONDS_MAX.
     """
     from dwctl.client import connect
 
     last: jobs_pb2.JobInfo | None = None
-    heard, deadline = time.monotonic(), current().deadline() if deadline is None else deadline
-    asked = client
-    with ExitStack() as others:
+    last_reply, deadline = time.monotonic(), current().deadline() if deadline is None else deadline
+    peer = client
+    with ExitStack() as connections:
         while True:
             trouble, began = "", time.monotonic()
             seconds = min(WATCH_SECONDS, max(LOOK_SECONDS_MIN, deadline - began))
             try:
-                for last in asked.stream(asked.jobs.WatchJob, asked.jobs_pb.WatchJobRequest(job=job), seconds=seconds):
-                    heard = time.monotonic()
+                for last in peer.stream(peer.jobs.WatchJob, peer.jobs_pb.WatchJobRequest(job=job), seconds=seconds):
+                    last_reply = time.monotonic()
                     yield last
             except DwError as error:
-                trouble = _trouble(error, answered=heard > began)
+                trouble = _describe_watch_error(error, answered=last_reply > began)
             if last is not None and last.over:
                 return
             if time.monotonic() >= deadline and not trouble:
-                raise _not_over(job, f"{job} has not finished yet and is still running")
+                raise _make_unfinished_error(job, f"{job} has not finished yet and is still running")
             if not trouble:
                 continue
-            if client.cluster is None or time.monotonic() >= min(deadline, heard + SILENT_SECONDS_MAX):
-                raise _not_over(job, f"cannot get the status of {job} from any node: {trouble}")
+            if client.cluster is None or time.monotonic() >= min(deadline, last_reply + SILENT_SECONDS_MAX):
+                raise _make_unfinished_error(job, f"cannot get the status of {job} from any node: {trouble}")
             if last is not None:
                 show(Seen(job=last, trouble=f"trying other nodes: {trouble}"))
             time.sleep(AGAIN_SECONDS)
-            others.close()
+            connections.close()
             try:
-                asked = others.enter_context(connect(client.cluster))
+                peer = connections.enter_context(connect(client.cluster))
             except Unavailable:
-                asked = client
+                peer = client
 
 
-def _trouble(error: DwError, *, answered: bool) -> str:
-    """Returns why a watch broke off, or nothing if only its time was over. Raises what no node would answer better."""
+def _describe_watch_error(error: DwError, *, answered: bool) -> str:
+    """Returns why a watch failed, or an empty string if it simply expired. Re-raises permanent errors."""
     if not error.retryable and error.code != "dwctl.rpc_failed":
         raise error
     return "" if answered and isinstance(error, DeadlineExceeded) else error.message
 
 
-def _not_over(job: str, message: str) -> OutcomeUnknown:
+def _make_unfinished_error(job: str, message: str) -> OutcomeUnknown:
     return OutcomeUnknown("job.not_over", message, hint=f"see `dwctl job watch {job}`", job=job)

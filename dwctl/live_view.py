@@ -38,9 +38,9 @@ def follow(
         try:
             with connect() as client:
                 while True:
-                    found = ask(client)
+                    answer = ask(client)
                     answered = True
-                    yield found
+                    yield answer
                     time.sleep(seconds or REFRESH_SECONDS)
         except (Unavailable, DeadlineExceeded) as error:
             if not answered:
@@ -69,13 +69,13 @@ def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[
     last: Answer | None = None
     with Live(console=console, auto_refresh=False) as live:
         size = console.size
-        for found in answers:
+        for answer in answers:
             if size != (size := console.size):
                 console.clear()  # the terminal has rewrapped the last page, so its lines can no longer be counted
-            if not isinstance(found, DwError):
-                last = found
+            if not isinstance(answer, DwError):
+                last = answer
                 live.update(draw(last, console.height - 1), refresh=True)
             elif last is not None:
-                notice = Text(f"out of date, trying other nodes: {found.message}", style="bold red")
+                notice = Text(f"out of date, trying other nodes: {answer.message}", style="bold red")
                 notice.truncate(console.width, overflow="ellipsis")
                 live.update(Group(notice, draw(last, console.height - 2)), refresh=True)

@@ -27,7 +27,7 @@ INTERRUPTED = 130
 PIPE_CLOSED = 141
 """Shells use these exit codes: 128 plus the number of SIGINT or SIGPIPE."""
 COLLECT_AFTER_OBJECTS = 100_000
-"""A start makes fewer objects than this and hardly any garbage, so the collector does not run in it."""
+"""The garbage collector's threshold. Startup allocates fewer objects than this, so it triggers no collection."""
 GROUPS = {
     "cluster": ("dwctl.commands.cluster.verbs", "Manage the cluster: status, tier, verify, recover."),
     "node": ("dwctl.commands.node.verbs", "Manage nodes: list, join-token, drain, replace, remove."),
@@ -103,7 +103,7 @@ GROUPS = {
     "context": ("dwctl.commands.context", "Choose which cluster dwctl connects to."),
     "dev": ("dwctl.dev.commands", "Run a local development cluster and inject faults."),
 }
-"""The module whose `app` is each group of verbs, and what the group is for."""
+"""Maps each command group to the module that defines its `app`, and to its help text."""
 VERBS = {
     "status": "dwctl.commands.cluster.verbs",
     "top": "dwctl.commands.features.diagnosis.top",
@@ -119,7 +119,7 @@ VERBS = {
     "apply": "dwctl.commands.features.apply.apply",
     "completion": "dwctl.commands.completion",
 }
-"""The verbs that have no noun. The module of each has a function of that name, and an EXAMPLE."""
+"""The top-level commands. Each module defines a function of that name and an EXAMPLE."""
 HEADINGS = {
     "Everyday": ("status", "top", "doctor", "why", "events", "alert", "node", "bucket", "object", "console"),
     "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
@@ -132,7 +132,7 @@ HEADINGS = {
 }
 """How `dwctl --help` lists the commands."""
 OVERVIEW = {"--help", "-h", "--version"}
-"""These first words only list the groups. None is loaded for that."""
+"""First arguments that need only the list of groups, so no group is imported."""
 VersionFlag = Annotated[
     bool,
     typer.Option(
@@ -177,13 +177,13 @@ def command_tree(first_word: str = "") -> typer.Typer:
                 typer.Typer() if first_word in OVERVIEW else import_module(module).app, name=name, help=purpose
             )
     for name in [first_word] if first_word in VERBS else VERBS:
-        found = import_module(VERBS[name])
-        app.command(epilog=found.EXAMPLE)(getattr(found, name))
+        command_module = import_module(VERBS[name])
+        app.command(epilog=command_module.EXAMPLE)(getattr(command_module, name))
     return app
 
 
 def main() -> None:
-    """Entry point: run the command, print errors with what to do next, exit with the code of their kind."""
+    """Runs the command, prints any error with its hint, and exits with the matching code."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; its core else prints to stderr
     accept_any_character(sys.stdout)
     words, thresholds = sys.argv[1:], gc.get_threshold()

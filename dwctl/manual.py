@@ -22,8 +22,8 @@ def link_of(topic: str) -> str:
     """Returns the page and section of a task, a page's name, or a current or former path. Raises if unknown."""
     name, _, section = topic.removeprefix("docs/").partition("#")
     name = name.removesuffix(".md")
-    if (link := _topics().get(name.lower())) is None:
-        meant = get_close_matches(name, _topics(), n=1)
+    if (link := _index_topics().get(name.lower())) is None:
+        meant = get_close_matches(name, _index_topics(), n=1)
         hint = f"did you mean `dwctl help {meant[0]}`?" if meant else "`dwctl help topics` lists them"
         raise InvalidArgument("dwctl.usage", f"there is no command or topic {topic[:60]!r}", hint=hint)
     page = link.partition("#")[0]
@@ -32,40 +32,40 @@ def link_of(topic: str) -> str:
 
 def markdown(link: str) -> str:
     page, _, section = link.partition("#")
-    return sections(page)[section] if section else _text(page)
+    return sections(page)[section] if section else _read_page(page)
 
 
 def readable(link: str) -> str:
     """Returns the text for a terminal, in which a link to another page is the command that shows it."""
     page = link.partition("#")[0]
 
-    def written(found: re.Match[str]) -> str:
-        path, mark, section = found[2].partition("#")
+    def rewrite_link(match: re.Match[str]) -> str:
+        path, mark, section = match[2].partition("#")
         target = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), path)) if path else f"docs/{page}"
         if ":" in path or not target.endswith(".md"):
-            return f"{found[1]} ({found[2] if ':' in path else target})"
-        return f"{found[1]} (`{help_command(target + mark + section)}`)"
+            return f"{match[1]} ({match[2] if ':' in path else target})"
+        return f"{match[1]} (`{help_command(target + mark + section)}`)"
 
-    return _LINK.sub(written, markdown(link)).strip()
+    return _LINK.sub(rewrite_link, markdown(link)).strip()
 
 
 def sections(page: str) -> dict[str, str]:
     """Returns the text below each heading, with the heading, by its anchor."""
-    text = _text(page)
-    headings = [one for one in _HEADING.finditer(text) if one[1]]
-    found: dict[str, str] = {}
-    for at, heading in enumerate(headings):
-        end = next((one.start() for one in headings[at + 1 :] if len(one[1]) <= len(heading[1])), len(text))
-        found.setdefault(re.sub(r"[^\w -]", "", heading[2].lower()).replace(" ", "-"), text[heading.start() : end])
-    return found
+    text = _read_page(page)
+    headings = [match for match in _HEADING.finditer(text) if match[1]]
+    by_anchor: dict[str, str] = {}
+    for index, heading in enumerate(headings):
+        end = next((match.start() for match in headings[index + 1 :] if len(match[1]) <= len(heading[1])), len(text))
+        by_anchor.setdefault(re.sub(r"[^\w -]", "", heading[2].lower()).replace(" ", "-"), text[heading.start() : end])
+    return by_anchor
 
 
 def contents() -> Iterator[tuple[str, str, list[str]]]:
-    """Yields the topic and the title of each page but the decisions, and the tasks that a how-to page has."""
-    for page in _pages():
+    """Yields each page's topic, title and how-to tasks. Architecture decision records are skipped."""
+    for page in _list_pages():
         if not page.startswith("adr/"):
             topic = help_command(f"docs/{page}").split()[-1]
-            yield topic, _text(page).partition("\n")[0].removeprefix("# "), _tasks(page)
+            yield topic, _read_page(page).partition("\n")[0].removeprefix("# "), _tasks(page)
 
 
 def _tasks(page: str) -> list[str]:
@@ -74,22 +74,22 @@ def _tasks(page: str) -> list[str]:
 
 
 @cache
-def _topics() -> dict[str, str]:
-    """A short name that several pages share belongs to a task first, then to the first of `_pages`."""
-    former = dict(line.split() for line in _text("redirects.txt").splitlines() if not line.startswith("#"))
-    paths = {page: page for page in _pages()}
+def _index_topics() -> dict[str, str]:
+    """Maps topic names to links. For an ambiguous name, a task wins, and then the earliest page."""
+    former = dict(line.split() for line in _read_page("redirects.txt").splitlines() if not line.startswith("#"))
+    paths = {page: page for page in _list_pages()}
     topics: dict[str, str] = {}
-    for page in _pages():
+    for page in _list_pages():
         topics |= {task: f"{page}#{task}" for task in _tasks(page) if task not in topics}
     for path, link in (*paths.items(), *former.items()):
         topics.setdefault(Path(path).stem.lower(), link)
     return topics | {path.removesuffix(".md").lower(): link for path, link in (former | paths).items()}
 
 
-def _pages() -> list[str]:
+def _list_pages() -> list[str]:
     patterns = ("how-to/*.md", "*.md", "design/*.md", "schemas/*.md", "adr/*.md")
-    return [path.relative_to(FOLDER).as_posix() for one in patterns for path in sorted(FOLDER.glob(one))]
+    return [path.relative_to(FOLDER).as_posix() for pattern in patterns for path in sorted(FOLDER.glob(pattern))]
 
 
-def _text(page: str) -> str:
+def _read_page(page: str) -> str:
     return (FOLDER / page).read_text(encoding="utf-8")

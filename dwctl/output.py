@@ -1,9 +1,9 @@
-"""The one sink for what commands print: tables for people, plain columns in pipes, JSON, YAML or CSV for scripts.
+"""Prints all command output: tables on terminals, plain columns in pipes, and JSON, YAML or CSV for scripts.
 
-Facts go to stdout, progress and errors to stderr, so that a pipe only ever carries the answer.
+Results go to stdout. Progress and errors go to stderr.
 
-Invariant: all that reaches a terminal is escaped here. What a program reads from a pipe is exact, but for the guard
-against formulas in CSV.
+Invariant: everything that reaches a terminal is escaped here. Piped data is exact, except that CSV formulas are
+escaped.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ DOCUMENTS = frozenset({Form.JSON, Form.YAML})
 
 @frozen
 class Output:
-    """How this invocation prints. `as_json` means that a script reads, in whichever form the command line chose."""
+    """Prints a command's output. `as_json` is true for every machine-readable format, not only JSON."""
 
     as_json: bool = False
 
@@ -50,7 +50,7 @@ class Output:
         return not self.as_json and sys.stdout.isatty()
 
     def for_question(self) -> Output:
-        """Returns the sink for what a person must read before a question. It is shown whatever the format."""
+        """Returns the output for text that precedes a prompt. On a terminal it is shown in every format."""
         return Output() if can_ask() else self
 
     def console(self) -> Console:
@@ -109,12 +109,12 @@ class Output:
             return
         for line in lines:
             print_line(line)
-        for made in tables:
+        for section in tables:
             print_line("")
-            self.table(made, document)
+            self.table(section, document)
 
     def progress(self, *, unit: str = "bytes") -> Progress:
-        """A progress display on stderr; silent where nobody looks."""
+        """Returns a progress bar on stderr. It is disabled for scripts and when stderr is not a terminal."""
         from rich import progress as parts
 
         if unit == "bytes":
@@ -139,13 +139,13 @@ class Output:
         )
 
     def note(self, text: str) -> None:
-        """Prints a remark on stderr. CSV gets it too, because rows cannot say that there are more of them."""
+        """Prints a note on stderr. CSV output gets notes too, because its rows cannot signal truncation."""
         if self.form in {Form.PEOPLE, Form.CSV}:
             tell(text + "\n")
 
     @contextmanager
     def steps(self) -> Iterator[Callable[[str], None]]:
-        """Takes what is being done now: a line with a spinner on a terminal, else a line each; nothing for scripts."""
+        """Yields a function that reports the current step, with a spinner on a terminal or otherwise as a note."""
         if self.as_json or not sys.stderr.isatty():
             yield self.note
             return
@@ -155,7 +155,7 @@ class Output:
             yield lambda text: status.update(Text(visible(text)))
 
     def error(self, error: DwError) -> None:
-        """What happened and what to do next, on stderr; as JSON too where scripts look."""
+        """Prints an error and its hint on stderr. With JSON or YAML output, it prints one line of JSON."""
         if self.form in DOCUMENTS:
             fields = {"code": error.code, "message": error.message, "hint": error.hint, "retryable": error.retryable}
             sys.stderr.write(forms.json_line({"error": {**fields, "fields": error.fields}}) + "\n")
@@ -163,7 +163,7 @@ class Output:
             tell(report(error))
 
     def interrupted(self, message: str, hint: str = "", **fields: FieldValue) -> None:
-        """Says after Ctrl-C what goes on without dwctl, and how to see it."""
+        """Reports after Ctrl-C what keeps running, and how to follow it."""
         if self.form in DOCUMENTS:
             self.error(DwError("dwctl.interrupted", message, hint=hint, **fields))
         else:
@@ -171,7 +171,7 @@ class Output:
 
 
 def chosen_output() -> Output:
-    """Returns the sink that the command line chose, for code that no verb hands one."""
+    """Returns the Output for the selected format, for code that is not passed one."""
     return Output(as_json=current().form is not Form.PEOPLE)
 
 
@@ -184,14 +184,14 @@ def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
 
 
 def print_csv(records: str) -> None:
-    """Prints whole records with their line ends. They are guarded for spreadsheets, unless raw CSV was asked for."""
+    """Prints complete CSV records. Spreadsheet formulas are escaped unless raw CSV was requested."""
     from dwd.base.formats.spreadsheets import guarded_csv
 
     print_exact(records if current().raw_csv else guarded_csv(records), end="")
 
 
 def tell(text: str) -> None:
-    """Prints on stderr, whatever the form."""
+    """Prints to stderr in every output format."""
     sys.stderr.write(fitted(text, sys.stderr))
     sys.stderr.flush()
 
@@ -204,10 +204,10 @@ def fitted(text: str, stream: TextIO) -> str:
     if not stream.isatty():
         return visible_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
     width = width_of(stream)
-    return "".join(_fitted_line(line, width) for line in visible_lines(text).splitlines(keepends=True))
+    return "".join(_wrap_line(line, width) for line in visible_lines(text).splitlines(keepends=True))
 
 
-def _fitted_line(line: str, width: int) -> str:
+def _wrap_line(line: str, width: int) -> str:
     body = line.rstrip("\n")
     if len(body) <= width:
         return line
@@ -236,7 +236,7 @@ def print_exact(text: str, *, end: str = "\n") -> None:
 
 
 def print_styled(text: str, *, end: str = "\n") -> None:
-    """Prints text with dwctl's own colour codes. It escapes nothing, so it is not for verbs."""
+    """Prints text with dwctl's color codes. It escapes nothing, so commands must not call it."""
     sys.stdout.write(text + end)
     sys.stdout.flush()
 
@@ -255,17 +255,16 @@ def print_bytes(chunks: Iterable[bytes]) -> None:
 
 
 def can_ask() -> bool:
-    """Whether somebody sits at a terminal who reads the question and can answer it."""
+    """Returns whether stdin and stderr are terminals, so that prompting is possible."""
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
 def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = False) -> None:
-    """Asks a person at a terminal before a change that is not easily undone. It is the one place that asks.
+    """Asks for confirmation before a change that is hard to undo. All confirmations go through this function.
 
-    `yes` means that `--yes` answered in advance. A verb that destroys something says in `question` what is lost, and
-    gives its `name`: only that name, typed out, is then a yes. Raises SafetyRefused when the answer is no, and where
-    nobody can be asked: a pipe that happens to say nothing must not mean yes. With `scripts_pass`, only a person is
-    asked, and a call without a terminal goes ahead.
+    `yes` skips the prompt. A destructive command describes the loss in `question` and passes `name`, which the operator
+    must type. Raises SafetyRefused if the operator declines or there is no terminal, because silence must not mean yes.
+    With `scripts_pass`, a call without a terminal proceeds.
     """
     if yes or current().dry_run or (scripts_pass and not can_ask()):
         return

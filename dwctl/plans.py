@@ -1,4 +1,4 @@
-"""The plans of jobs: how they read, and what changed when one is no longer the plan that was agreed to."""
+"""Formats job plans, and explains how a plan differs from the one that was approved."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 PLAN_SECONDS = 60.0
 _SLOW_PLANS = {"upgrade.roll": 330.0, "upgrade.rollback": 330.0, "upgrade.regions": 600.0}
-"""The plan of an upgrade has a release tried on every node."""
+"""Upgrade plans take longer, because they test the release on every node."""
 HASH_CHARS_SHOWN = 16
 JOBS_NAMED_MAX = 5
 _HASH = re.compile(r"[0-9a-f]{8,64}")
@@ -30,7 +30,7 @@ _HASH = re.compile(r"[0-9a-f]{8,64}")
 
 @frozen
 class Agreed:
-    """A plan that somebody agreed to. `lines` is None where only its hash, or the beginning of that, is known."""
+    """An approved plan. `lines` is None if only its hash or a hash prefix is known."""
 
     hash: str
     lines: Sequence[str] | None = None
@@ -48,7 +48,7 @@ def ask_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.J
 
 
 def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
-    """Yields what people agree to."""
+    """Yields the plan's lines as shown for confirmation."""
     yield from map(visible, plan.lines)
     yield from plan.estimates
     yield from (f"warning: {line}" for line in plan.warnings)
@@ -56,7 +56,7 @@ def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
 
 
 def agreed_to(plan: jobs_pb2.JobPlanInfo) -> Agreed:
-    return Agreed(hash=plan.hash, lines=_binding(plan.lines, plan.warnings, plan.steps))
+    return Agreed(hash=plan.hash, lines=_list_stable_lines(plan.lines, plan.warnings, plan.steps))
 
 
 def read_agreed(given: str) -> Agreed:
@@ -66,7 +66,7 @@ def read_agreed(given: str) -> Agreed:
     with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
         plan = json.loads(read_text(Path(given), bytes_max=16 * MIB))
         if _HASH.fullmatch(plan["hash"]):
-            return Agreed(hash=plan["hash"], lines=_binding(plan["lines"], plan["warnings"], plan["steps"]))
+            return Agreed(hash=plan["hash"], lines=_list_stable_lines(plan["lines"], plan["warnings"], plan["steps"]))
     raise InvalidArgument(
         "dwctl.not_a_plan",
         f"{given[:80]!r} is neither a plan hash nor a plan file",
@@ -75,8 +75,8 @@ def read_agreed(given: str) -> Agreed:
 
 
 def changed(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> Conflict:
-    """Returns the error that says how the plan differs, and which jobs run that may be the cause."""
-    lines = _binding(now.lines, now.warnings, now.steps)
+    """Returns a Conflict that shows how the plan changed, and which running jobs may be the cause."""
+    lines = _list_stable_lines(now.lines, now.warnings, now.steps)
     if agreed.lines is None:
         details = [f"now: {line}" for line in lines]
     else:
@@ -94,6 +94,6 @@ def changed(client: AdminClient, agreed: Agreed, now: jobs_pb2.JobPlanInfo) -> C
     )
 
 
-def _binding(lines: Sequence[str], warnings: Sequence[str], steps: Sequence[str]) -> list[str]:
-    """Leaves out the estimates, which change by themselves and are not in the hash."""
+def _list_stable_lines(lines: Sequence[str], warnings: Sequence[str], steps: Sequence[str]) -> list[str]:
+    """Returns the plan's lines without the estimates, which vary and are not part of the hash."""
     return [*lines, *(f"warning: {line}" for line in warnings), "steps: " + ", ".join(steps)]

@@ -46,29 +46,31 @@ class Collector:
 
     def collect(self, nodes: Sequence[NodeEntry], advance: Callable[[int, int], None]) -> None:
         """Collects all pieces, and passes the finished and total counts to `advance`."""
-        work = [partial(self._cluster_piece, *one) for one in _questions(self._client)]
-        work += [partial(self._node_piece, self._client, node, name) for name in NODE_PIECES for node in nodes]
-        _side_by_side(work, advance)
-        _side_by_side([partial(self._directly, *one) for one in self._unreached.items()], lambda *_: None)
+        work = [partial(self._collect_cluster_piece, *arguments) for arguments in _list_cluster_requests(self._client)]
+        work += [partial(self._collect_node_piece, self._client, node, name) for name in NODE_PIECES for node in nodes]
+        _run_concurrently(work, advance)
+        _run_concurrently(
+            [partial(self._collect_directly, *arguments) for arguments in self._unreached.items()], lambda *_: None
+        )
 
-    def _cluster_piece(self, name: str, method: Callable[..., Message], request: Message) -> None:
+    def _collect_cluster_piece(self, name: str, method: Callable[..., Message], request: Message) -> None:
         try:
-            found: Any = self._client.ask(method, request, seconds=PIECE_SECONDS)
+            reply: Any = self._client.ask(method, request, seconds=PIECE_SECONDS)
         except DwError as error:
             self._archive.miss(f"cluster/{name}.json", error.message)
             return
-        self._archive.add(f"cluster/{name}.json", _json(found))
+        self._archive.add(f"cluster/{name}.json", _to_json(reply))
         if name == "status":
-            self._archive.add("status.txt", _status_text(found))
+            self._archive.add("status.txt", _format_status(reply))
         elif name == "doctor":
-            self._archive.add("doctor.txt", _text(doctor_page.lines(found, TEXT_COLUMNS, everything=True)))
+            self._archive.add("doctor.txt", _to_text(doctor_page.lines(reply, TEXT_COLUMNS, everything=True)))
 
-    def _node_piece(self, client: Client, node: NodeEntry, name: str) -> None:
+    def _collect_node_piece(self, client: Client, node: NodeEntry, name: str) -> None:
         path = f"nodes/{node.name or node.id}/{name}"
         try:
             if name == SETTINGS:
                 request = client.pb.ListSettingsRequest(node=node.id)
-                self._archive.add(path, _json(client.ask(client.stub.ListSettings, request, seconds=PIECE_SECONDS)))
+                self._archive.add(path, _to_json(client.ask(client.stub.ListSettings, request, seconds=PIECE_SECONDS)))
             else:
                 wanted = client.diagnosis_pb.GetPieceRequest(node=node.id, name=name)
                 piece = client.ask(client.diagnosis.GetPiece, wanted, seconds=PIECE_SECONDS)
@@ -78,18 +80,20 @@ class Collector:
             if client is self._client and isinstance(error, Unavailable | DeadlineExceeded):
                 self._unreached.setdefault(node, []).append(name)
 
-    def _directly(self, node: NodeEntry, names: Iterable[str]) -> None:
+    def _collect_directly(self, node: NodeEntry, names: Iterable[str]) -> None:
         from dwctl.client import connect
 
         cluster = self._client.cluster
-        if cluster is None or cluster.token is not None:  # nodes do not tell where they take tokens
+        if cluster is None or cluster.token is not None:  # nodes do not report their addresses for token access
             return
         with suppress(DwError), connect(replace(cluster, nodes=(node,))) as client:
-            _side_by_side([partial(self._node_piece, client, node, name) for name in names], lambda *_: None)
+            _run_concurrently(
+                [partial(self._collect_node_piece, client, node, name) for name in names], lambda *_: None
+            )
 
 
-def _questions(client: Client) -> Iterator[tuple[str, Callable[..., Any], Message]]:
-    """Yields the pieces of the cluster as a whole. None of them holds a secret or the content of an object."""
+def _list_cluster_requests(client: Client) -> Iterator[tuple[str, Callable[..., Any], Message]]:
+    """Yields the name, RPC and request of each cluster-wide item. None contains secrets or object data."""
     yield "status", client.stub.ClusterStatus, client.pb.ClusterStatusRequest()
     yield "doctor", client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest()
     yield "events", client.events.ListEvents, client.events_pb.ListEventsRequest(latest=True, limit=EVENTS_MAX)
@@ -111,25 +115,25 @@ def _questions(client: Client) -> Iterator[tuple[str, Callable[..., Any], Messag
     yield "backups", client.backups.ListBackupPolicies, client.backups_pb.ListBackupPoliciesRequest()
 
 
-def _side_by_side(work: Sequence[Callable[[], None]], advance: Callable[[int, int], None]) -> None:
+def _run_concurrently(work: Sequence[Callable[[], None]], advance: Callable[[int, int], None]) -> None:
     pool = ThreadPoolExecutor(AT_ONCE)
     try:
-        for done, ended in enumerate(as_completed([pool.submit(one) for one in work]), 1):
-            ended.result()
+        for done, future in enumerate(as_completed([pool.submit(task) for task in work]), 1):
+            future.result()
             advance(done, len(work))
     finally:
         # Calls that are under way end with their channel, which the caller closes.
         pool.shutdown(wait=False, cancel_futures=True)
 
 
-def _json(message: Message) -> str:
+def _to_json(message: Message) -> str:
     return json.dumps(as_document(message), indent=1) + "\n"
 
 
-def _text(lines: Iterable[Line]) -> str:
+def _to_text(lines: Iterable[Line]) -> str:
     return "".join("".join(text for text, _ in line).rstrip() + "\n" for line in lines)
 
 
-def _status_text(found: admin_pb2.ClusterStatusReply) -> str:
-    head = "\n".join([status_page.title(found), *status_page.head(found), *found.reasons]) + "\n"
-    return "\n".join([head, *(_text(laid_out(made, TEXT_COLUMNS)) for made in status_page.tables(found))])
+def _format_status(status: admin_pb2.ClusterStatusReply) -> str:
+    head = "\n".join([status_page.title(status), *status_page.head(status), *status.reasons]) + "\n"
+    return "\n".join([head, *(_to_text(laid_out(section, TEXT_COLUMNS)) for section in status_page.tables(status))])

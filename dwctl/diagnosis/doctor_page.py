@@ -1,4 +1,4 @@
-"""What the doctor found, as people read it: each fault with its evidence, its consequence and what helps."""
+"""Renders `dwctl doctor` findings, each with its evidence, consequence and remedy."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ if TYPE_CHECKING:
 STYLES = {"critical": "bold red", "warning": "bold yellow", "advice": "bold cyan", "passed": "green"}
 FINDINGS_SHOWN_MAX = 5
 INDENT = 12
-"""The text stands to the right of the longest state, "incomplete"."""
+"""The width of the label column, which fits the longest state, "incomplete"."""
 
 
 def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) -> Iterator[Line]:
-    """With `everything` no finding is left out, and the checks that found nothing are listed."""
+    """Yields the report's lines. With `everything`, it includes all findings and the checks without any."""
     for check in found.checks:
         if check.findings:
-            yield from _fault(check, width, None if everything else FINDINGS_SHOWN_MAX)
+            yield from _render_check(check, width, None if everything else FINDINGS_SHOWN_MAX)
             yield []
     quiet = [check for check in found.checks if not check.findings] if everything else []
     for check in quiet:
-        yield from _labelled(check.state, STYLES.get(check.state, "dim"), f"{check.name}: {check.fault}", "", width)
+        yield from _render_field(check.state, STYLES.get(check.state, "dim"), f"{check.name}: {check.fault}", "", width)
     if quiet:
         yield []
     if gaps := list(dict.fromkeys(gap for check in found.checks for gap in check.missing)):
-        yield from _labelled("incomplete", "bold", f"Some information is missing: {'; '.join(gaps)}.", "", width)
+        yield from _render_field("incomplete", "bold", f"Some information is missing: {'; '.join(gaps)}.", "", width)
         yield []
     for part in folded(summary(found), width):
         yield [(part, "bold" if needs_attention(found) else "bold green")]
@@ -41,41 +41,45 @@ def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) 
 def summary(found: diagnosis_pb2.RunChecksReply) -> str:
     states = Counter(check.state for check in found.checks)
     order = ("critical", "warning", "advice", "incomplete", "skipped", "passed")
-    parts = [counted(states[one], one) if one == "warning" else f"{states[one]} {one}" for one in order if states[one]]
+    parts = [
+        counted(states[state], state) if state == "warning" else f"{states[state]} {state}"
+        for state in order
+        if states[state]
+    ]
     where = counted(found.nodes, "node")
     where = where if found.nodes_examined == found.nodes else f"{found.nodes_examined} of {where}"
     return f"{counted(len(found.checks), 'check')} on {where}: {', '.join(parts)}"
 
 
 def needs_attention(found: diagnosis_pb2.RunChecksReply) -> bool:
-    """Advice alone needs none. A check that lacked facts does, because it proves nothing."""
+    """Returns whether any check is critical, has a warning, or lacked data. Advice alone does not count."""
     return any(check.state in {"critical", "warning"} or check.missing for check in found.checks)
 
 
 def findings(found: diagnosis_pb2.RunChecksReply) -> Table:
     columns = ("check", Column(name="severity", is_state=True), "subject", "evidence", "consequence", "command")
     rows = [
-        (check.name, one.severity, one.subject, one.evidence, check.consequence, one.command)
+        (check.name, finding.severity, finding.subject, finding.evidence, check.consequence, finding.command)
         for check in found.checks
-        for one in check.findings
+        for finding in check.findings
     ]
     return table("findings", columns, rows)
 
 
-def _fault(check: diagnosis_pb2.CheckResult, width: int, most: int | None) -> Iterator[Line]:
-    shown = check.findings[:most]
-    yield from _labelled(check.state, STYLES.get(check.state, ""), f"{check.fault} ({check.name})", "bold", width)
-    for number, one in enumerate(shown):
-        yield from _labelled("" if number else "  seen", "dim", f"{one.subject}: {one.evidence}", "", width)
+def _render_check(check: diagnosis_pb2.CheckResult, width: int, limit: int | None) -> Iterator[Line]:
+    shown = check.findings[:limit]
+    yield from _render_field(check.state, STYLES.get(check.state, ""), f"{check.fault} ({check.name})", "bold", width)
+    for number, finding in enumerate(shown):
+        yield from _render_field("" if number else "  seen", "dim", f"{finding.subject}: {finding.evidence}", "", width)
     if more := len(check.findings) - len(shown) + check.more:
-        yield from _labelled("", "", f"and {more} more{': dwctl doctor --all' if most else ''}", "dim", width)
-    yield from _labelled("  so", "dim", check.consequence, "", width)
-    for number, line in enumerate(dict.fromkeys(one.command for one in shown)):
-        yield from _command("" if number else "  do", line, width)
+        yield from _render_field("", "", f"and {more} more{': dwctl doctor --all' if limit else ''}", "dim", width)
+    yield from _render_field("  so", "dim", check.consequence, "", width)
+    for number, line in enumerate(dict.fromkeys(finding.command for finding in shown)):
+        yield from _render_command("" if number else "  do", line, width)
 
 
-def _command(label: str, line: str, width: int) -> Iterator[Line]:
-    """A command that is too long is continued as a shell wants it, so that it can still be pasted."""
+def _render_command(label: str, line: str, width: int) -> Iterator[Line]:
+    """Wraps a long command with backslash continuations, so that it can still be pasted into a shell."""
     command, _, remark = visible(line).partition(" # ")
     *continued, last = folded(command, width - INDENT - 2)
     for part in continued:
@@ -87,6 +91,6 @@ def _command(label: str, line: str, width: int) -> Iterator[Line]:
         yield [(" " * INDENT, ""), (f"# {part}", "dim")]
 
 
-def _labelled(label: str, label_style: str, text: str, style: str, width: int) -> Iterator[Line]:
+def _render_field(label: str, label_style: str, text: str, style: str, width: int) -> Iterator[Line]:
     for number, part in enumerate(folded(visible(text), width - INDENT)):
         yield [(f"{'' if number else label:<{INDENT}}", label_style), (part, style)]

@@ -1,4 +1,4 @@
-"""What `dwctl debug perf` measured, beside what is normal."""
+"""Renders the results of `dwctl debug perf` next to typical values."""
 
 from __future__ import annotations
 
@@ -30,41 +30,43 @@ class Measured:
 
 
 def figures(found: Sequence[Measured], *, short: bool) -> Table:
-    """With `short`, only the end of a long path is shown."""
+    """Builds the table of measurements. With `short`, long paths are reduced to their last component."""
     rows = [
         (
-            *(one.node, one.part, figure.measure, _end(figure.target) if short else figure.target),
-            _amount(figure.value, figure.unit),
-            _amount(figure.worst, figure.unit) if figure.HasField("worst") else "-",
-            f"{'<' if figure.unit == 's' else '>'} {_amount(figure.bound, figure.unit)}",
+            *(result.node, result.part, figure.measure, _shorten_path(figure.target) if short else figure.target),
+            _format_amount(figure.value, figure.unit),
+            _format_amount(figure.worst, figure.unit) if figure.HasField("worst") else "-",
+            f"{'<' if figure.unit == 's' else '>'} {_format_amount(figure.bound, figure.unit)}",
             "ok" if figure.normal else "slow",
         )
-        for one in found
-        for figure in one.reply.figures
+        for result in found
+        for figure in result.reply.figures
     ]
     return table("figures", COLUMNS, rows)
 
 
 def remarks(found: Sequence[Measured]) -> Iterator[str]:
-    """Yields each piece of advice once, with what it is for, and then what could not be measured."""
+    """Yields each distinct piece of advice with the affected parts, then the failed measurements."""
     advised: dict[str, dict[str, None]] = {}
-    for one in found:
-        for figure in one.reply.figures:
+    for result in found:
+        for figure in result.reply.figures:
             if not figure.normal:
-                advised.setdefault(figure.advice, {})[f"{one.part} of {one.node}"] = None
+                advised.setdefault(figure.advice, {})[f"{result.part} of {result.node}"] = None
     yield from (f"slow: {', '.join(places)}. {advice}" for advice, places in advised.items())
-    yield from (f"not measured: {one.part} of {one.node}: {why}" for one in found for why in one.reply.failures)
+    yield from (
+        f"not measured: {result.part} of {result.node}: {why}" for result in found for why in result.reply.failures
+    )
 
 
 def document(found: Sequence[Measured]) -> dict[str, Any]:
-    return {"measured": [{"node": one.node, "part": one.part} | as_document(one.reply) for one in found]}
+    return {"measured": [{"node": result.node, "part": result.part} | as_document(result.reply) for result in found]}
 
 
-def _amount(value: float, unit: str) -> str:
+def _format_amount(value: float, unit: str) -> str:
     if unit != "s":
         return f"{format_bytes(int(value))}/s"
     return f"{value * 1000:.{2 if value < 0.001 else 1}f}".removesuffix(".0") + " ms"
 
 
-def _end(target: str) -> str:
+def _shorten_path(target: str) -> str:
     return target if len(target) <= PATH_CHARS_MAX else f"…/{PurePosixPath(target).name}"

@@ -30,104 +30,111 @@ _TARGETS = {
 
 
 class BucketPlanner:
-    """Each bucket records how far its migration has come, and from which address."""
+    """Plans the migration of buckets. Each bucket stores its migration stage and source address."""
 
     def __init__(self, plan: Plan, source: Source) -> None:
         self._plan, self._client, self._remote = plan, plan.client, source.remote
         self._ours: set[str] = set()
         client = plan.client
-        self._copying = [f"copying from {one}" for one in source.addresses]
-        self._finished = [f"finished from {one}" for one in source.addresses]
+        self._copying = [f"copying from {address}" for address in source.addresses]
+        self._finished = [f"finished from {address}" for address in source.addresses]
         self._existing = {
-            one.name: one for one in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+            bucket.name: bucket
+            for bucket in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
         }
         named = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
-        self._named_keys = {one.name for one in named}
+        self._named_keys = {key.name for key in named}
         classes = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())
-        self._classes = {one.name for one in classes.classes}
+        self._classes = {storage_class.name for storage_class in classes.classes}
 
     def is_finished(self, name: str) -> bool:
-        return name in self._existing and self._configuration(name).migration in self._finished
+        return name in self._existing and self._fetch_configuration(name).migration in self._finished
 
     def plan(self, name: str, files: Mapping[str, str]) -> None:
-        plan, client, found = self._plan, self._client, self._existing.get(name)
-        now = self._configuration(name) if found else client.configuration_pb.BucketConfigurationInfo(versioning="off")
-        if now.migration in self._finished:  # its settings are the operator's by now
+        plan, client, existing = self._plan, self._client, self._existing.get(name)
+        config = (
+            self._fetch_configuration(name)
+            if existing
+            else client.configuration_pb.BucketConfigurationInfo(versioning="off")
+        )
+        if config.migration in self._finished:  # the operator manages its settings now
             return
-        self._ours |= {name} if now.migration in self._copying else set()
-        encryption, named_key = self._encryption(name, files.get("bucket-encryption.xml", ""))
-        if found is None:
+        self._ours |= {name} if config.migration in self._copying else set()
+        encryption, named_key = self._choose_encryption(name, files.get("bucket-encryption.xml", ""))
+        if existing is None:
             request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
             plan.add("bucket", client.stub.CreateBucket, request)
-        elif name not in self._ours and (obstacle := self._obstacle(found, now)):
+        elif name not in self._ours and (obstacle := self._find_obstacle(existing, config)):
             plan.conflicts.append(f"bucket {name} {obstacle}, or leave it out with --bucket")
             return
-        elif encryption and (found.encryption != "on" or (named_key and not found.named_key)):
+        elif encryption and (existing.encryption != "on" or (named_key and not existing.named_key)):
             change = client.keys_pb.SetBucketAtRestRequest(name=name, encryption="on", named_key=named_key)
             plan.add("bucket setting", client.keys.SetBucketAtRest, change)
-        self._versioning(name, files.get("versioning.xml", ""), now.versioning)
+        self._plan_versioning(name, files.get("versioning.xml", ""), config.versioning)
         if lock := files.get("object-lock.xml"):
-            self._document(name, "object-lock", lock, replaces=now.object_lock)
-        self._document(name, "tagging", files.get("tagging.xml", ""), replaces=bool(now.tagging))
-        self._policy(name, files.get("policy.json") or self._fetch_policy(name), now.policy)
-        self._lifecycle(name, files.get("lifecycle.xml", ""))
-        self._quota(name, files.get("quota.json", ""), exists=found is not None)
+            self._document(name, "object-lock", lock, replaces=config.object_lock)
+        self._document(name, "tagging", files.get("tagging.xml", ""), replaces=bool(config.tagging))
+        self._plan_policy(name, files.get("policy.json") or self._fetch_policy(name), config.policy)
+        self._plan_lifecycle(name, files.get("lifecycle.xml", ""))
+        self._plan_quota(name, files.get("quota.json", ""), exists=existing is not None)
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
         if name not in self._ours:
-            self._make_compatible(name, exists=found is not None)
+            self._make_compatible(name, exists=existing is not None)
             self._document(name, "migration", self._copying[0])
         self._document(name, "migration", self._finished[0], is_final=True)
 
     def _make_compatible(self, name: str, *, exists: bool) -> None:
-        """Turns on the switch for MinIO's clients, unless the bucket has its own value."""
+        """Plans to enable MinIO compatibility, unless the bucket already overrides that setting."""
         plan, client = self._plan, self._client
         if not plan.can_be_compatible():
             return
-        asked = client.settings_pb.ListClusterSettingsRequest(name=_COMPATIBLE, bucket=name)
-        values = client.ask(client.settings.ListClusterSettings, asked).settings if exists else ()
+        query = client.settings_pb.ListClusterSettingsRequest(name=_COMPATIBLE, bucket=name)
+        values = client.ask(client.settings.ListClusterSettings, query).settings if exists else ()
         if all(value.source != "bucket" for value in values):
             change = client.settings_pb.SettingWish(name=_COMPATIBLE, value="on", bucket=name)
             request = client.settings_pb.SettingsChangeRequest(wishes=[change], reason="migration from MinIO")
             plan.add("bucket setting", client.settings.ChangeSettings, request)
             plan.note_once(f"buckets get {_COMPATIBLE}, so they allow every CORS origin, as MinIO does by default")
 
-    def _obstacle(self, found: Bucket, now: BucketConfigurationInfo) -> str:
-        """Returns why the objects must not go into a bucket that somebody else has made."""
+    def _find_obstacle(self, bucket: Bucket, config: BucketConfigurationInfo) -> str:
+        """Returns why an existing bucket cannot receive the objects, or an empty string."""
         client = self._client
-        if now.migration:
-            return f"is marked as {now.migration}; if that is this server, pass the address as --moved-from"
-        if found.objects:
+        if config.migration:
+            return f"is marked as {config.migration}; if that is this server, pass the address as --moved-from"
+        if bucket.objects:
             return "exists and has objects; empty it"
-        if now.lifecycle:
+        if config.lifecycle:
             return "exists and has lifecycle rules, which could delete what is copied; remove them"
         users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
-        granted = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=found.name)).granted
-        others = {found.owner, *(one.grantee for one in granted)} - {one.name for one in users if one.admin}
+        granted = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket.name)).granted
+        others = {bucket.owner, *(entry.grantee for entry in granted)} - {entry.name for entry in users if entry.admin}
         return f"exists and is open to {first_few(sorted(others))}; delete it" if others else ""
 
-    def _configuration(self, name: str) -> BucketConfigurationInfo:
+    def _fetch_configuration(self, name: str) -> BucketConfigurationInfo:
         request = self._client.configuration_pb.GetBucketConfigurationRequest(bucket=name)
         return self._client.ask(self._client.configuration.GetBucketConfiguration, request)
 
-    def _encryption(self, name: str, document: str) -> tuple[str, str]:
-        key = _element(document, "KMSMasterKeyID").removeprefix("arn:aws:kms:")
+    def _choose_encryption(self, name: str, document: str) -> tuple[str, str]:
+        key = _read_element(document, "KMSMasterKeyID").removeprefix("arn:aws:kms:")
         if key and key not in self._named_keys:
             what = f"its KMS key; the cluster's key is used unless you first run `dwctl keyring create {key}`"
             self._plan.omissions.append(f"bucket {name}: {what}")
-        return "on" if _element(document, "SSEAlgorithm") else "", key if key in self._named_keys else ""
+        return "on" if _read_element(document, "SSEAlgorithm") else "", key if key in self._named_keys else ""
 
-    def _versioning(self, name: str, document: str, now: str) -> None:
-        """A suspended bucket has versions too, so it keeps them from the start."""
-        if (status := _element(document, "Status")) and (now == "off" or (now, status) == ("suspended", "Enabled")):
+    def _plan_versioning(self, name: str, document: str, now: str) -> None:
+        """Plans versioning. A suspended bucket may have versions, so versioning stays enabled until the end."""
+        if (status := _read_element(document, "Status")) and (
+            now == "off" or (now, status) == ("suspended", "Enabled")
+        ):
             self._document(name, "versioning", _ENABLED)
         if status == "Suspended":
             self._document(name, "versioning", _SUSPENDED, is_final=True)
-        if "<ExcludedPrefixes>" in document or _element(document, "ExcludeFolders") == "true":
+        if "<ExcludedPrefixes>" in document or _read_element(document, "ExcludeFolders") == "true":
             self._plan.notes.append(f"bucket {name} keeps versions of all keys, without MinIO's exclusions")
 
     def _fetch_policy(self, name: str) -> str:
-        """Asks the server, because MinIO has exported bucket policies only since August 2024."""
+        """Fetches the policy from the server, because MinIO exports have included it only since August 2024."""
         request = self._client.remotes_pb.GetRemoteBucketPolicyRequest(name=self._remote, bucket=name)
         try:
             return self._client.ask(self._client.remotes.GetRemoteBucketPolicy, request).document
@@ -138,7 +145,7 @@ class BucketPlanner:
             self._plan.notes.append(f"bucket {name} is private, because {why}")
             return ""
 
-    def _policy(self, name: str, document: str, now: str) -> None:
+    def _plan_policy(self, name: str, document: str, now: str) -> None:
         plan, client = self._plan, self._client
         try:
             translated = translate(json.loads(document or "{}"), of_bucket=True)
@@ -165,18 +172,18 @@ class BucketPlanner:
         )
         plan.add("bucket setting", client.configuration.SetBucketPolicy, request)
 
-    def _lifecycle(self, name: str, document: str) -> None:
+    def _plan_lifecycle(self, name: str, document: str) -> None:
         plan = self._plan
         rules = translate_lifecycle(document, self._classes, lambda text: plan.check("lifecycle", text, name).problem)
         plan.notes += [f"bucket {name}: {what}" for what in rules.notes]
         plan.omissions += [f"bucket {name}: {what}" for what in rules.omissions]
         self._document(name, "lifecycle", rules.document, is_final=True)
 
-    def _quota(self, name: str, document: str, *, exists: bool) -> None:
+    def _plan_quota(self, name: str, document: str, *, exists: bool) -> None:
         client = self._client
         with suppress(ValueError, TypeError, AttributeError):
-            found = json.loads(document or "{}") or {}
-            size = int(found.get("size") or found.get("quota") or 0)
+            quota = json.loads(document or "{}") or {}
+            size = int(quota.get("size") or quota.get("quota") or 0)
             shown = client.lifecycle_pb.ShowQuotaRequest(holder="bucket", name=name)
             if size and not (exists and client.ask(client.lifecycle.ShowQuota, shown).bytes == size):
                 request = client.lifecycle_pb.SetQuotaRequest(holder="bucket", name=name, bytes=size)
@@ -198,7 +205,7 @@ class BucketPlanner:
             plan.add("bucket setting", method, request, after=name if is_final else "")
 
 
-def _element(document: str, name: str) -> str:
-    """MinIO writes these documents itself, so they have neither prefixes nor entities."""
-    found = re.search(rf"<{name}>([^<]*)</{name}>", document)
-    return found[1].strip() if found else ""
+def _read_element(document: str, name: str) -> str:
+    """Returns an XML element's text. A regex suffices, because MinIO writes no prefixes or entities."""
+    match = re.search(rf"<{name}>([^<]*)</{name}>", document)
+    return match[1].strip() if match else ""

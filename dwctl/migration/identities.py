@@ -29,22 +29,24 @@ _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource":
 RENAMED_PREFIX = "minio-"
 OWN_KEY_PREFIX = "DWAK"
 REFERENCES_MAX = 20
-"""A user or a group has at most so many policies, and a user so many groups."""
+"""The most policies per user or group, and the most groups per user."""
 
 
 class IdentityPlanner:
-    """`root` is the name of MinIO's root user, or empty. The users in `kept` are left as they are."""
+    """Plans IAM changes. `root` names MinIO's root user, if given. Users in `kept` are not changed."""
 
     def __init__(self, plan: Plan, export: IamExport, root: str, kept: Collection[str]) -> None:
-        self._kept = {_spelled("user", name) for name in kept}
+        self._kept = {_sanitize_name("user", name) for name in kept}
         self._plan, self._export, self._root, self._client = plan, export, root, plan.client
         client, everything = plan.client, plan.client.iam_pb.ListIamRequest()
-        self._users = {one.name: one for one in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users}
-        self._groups = {one.name: one for one in client.ask(client.iam.ListIamGroups, everything).groups}
-        self._policies = {one.name: one for one in client.ask(client.iam.ListIamPolicies, everything).policies}
+        self._users = {
+            user.name: user for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+        }
+        self._groups = {group.name: group for group in client.ask(client.iam.ListIamGroups, everything).groups}
+        self._policies = {policy.name: policy for policy in client.ask(client.iam.ListIamPolicies, everything).policies}
         self._holders = {key.id: key.user for user in self._users.values() for key in user.keys}
         self._policy_names: dict[str, str] = {}
-        """The name in dwd of each policy that is carried."""
+        """Maps each migrated policy to its name in dwd."""
         self._lost_denials: set[str] = set()
         self._by_user_name: set[str] = set()
         self._narrowed = defaultdict[str, list[str]](list)
@@ -54,25 +56,25 @@ class IdentityPlanner:
         export = self._export
         used = {name for names in (*export.of_users.values(), *export.of_groups.values()) for name in names}
         for name, policy in sorted(export.policies.items()):
-            self._policy(name, policy, is_used=name in used)
+            self._plan_policy(name, policy, is_used=name in used)
         keys = defaultdict[str, list[Key]](list)
         for key in (*export.users, *export.service_accounts):
             keys[key.parent].append(key)
         groups = {name: self._group(name) for name in sorted(export.groups)}
-        for user in sorted(export.users, key=lambda one: one.id):
-            own = {name: here for name, here in groups.items() if user.id in export.groups[name].members}
+        for user in sorted(export.users, key=lambda account: account.id):
+            own = {name: target for name, target in groups.items() if user.id in export.groups[name].members}
             if (disabled := [name for name in own if not export.groups[name].enabled]) and user.enabled:
                 why = f"MinIO refuses all members of the disabled group {first_few(disabled)}"
                 self._plan.notes.append(f"user {user.id} is disabled, because {why}")
             enabled = user.enabled and not disabled
-            self._user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), own, enabled=enabled)
+            self._plan_user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), own, enabled=enabled)
         if self._root in keys:
-            self._policy(ROOT_POLICY, _EVERYTHING, is_used=True)
-            self._user(self._root, keys.pop(self._root), (ROOT_POLICY,), {}, enabled=True)
+            self._plan_policy(ROOT_POLICY, _EVERYTHING, is_used=True)
+            self._plan_user(self._root, keys.pop(self._root), (ROOT_POLICY,), {}, enabled=True)
         for parent, orphans in sorted(keys.items()):
             why = f"{parent} is not one of MinIO's own users; if it is the root user, pass --root"
-            self._plan.omissions.append(f"the keys {first_few([one.id for one in orphans])}: {why}")
-        known = {one.id for one in export.users}
+            self._plan.omissions.append(f"the keys {first_few([account.id for account in orphans])}: {why}")
+        known = {account.id for account in export.users}
         outside = {*export.of_others, *export.of_groups.keys() - export.groups.keys(), *export.of_users.keys() - known}
         if outside:
             hint = "create roles for them with `dwctl role create`"
@@ -83,18 +85,22 @@ class IdentityPlanner:
                 f"any expiry of the keys {', '.join(undated)}, so they would never expire; "
                 "upgrade MinIO to a release after 2024-04-18, and export again"
             )
-        self._check_others()
+        self._check_unexported_users()
 
-    def _check_others(self) -> None:
-        self._plan.conflicts += [f"--keep-user: there is no user {one} here" for one in self._kept - self._users.keys()]
+    def _check_unexported_users(self) -> None:
+        self._plan.conflicts += [
+            f"--keep-user: there is no user {name} here" for name in self._kept - self._users.keys()
+        ]
         for name, user in self._users.items():
-            key_names = {_spelled("user", prefix + key.id) for key in user.keys for prefix in ("", RENAMED_PREFIX)}
+            key_names = {
+                _sanitize_name("user", prefix + key.id) for key in user.keys for prefix in ("", RENAMED_PREFIX)
+            }
             has_own_key = name in key_names and user.no_new_buckets
             is_moved = has_own_key or (ROOT_POLICY in user.policies and any(key.enabled for key in user.keys))
             if is_moved and user.enabled and ("user", name) not in self._claimed and name not in self._kept:
-                self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_or_keep(name)}")
+                self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_suggest_keep(name)}")
 
-    def _policy(self, name: str, policy: object, *, is_used: bool) -> None:
+    def _plan_policy(self, name: str, policy: object, *, is_used: bool) -> None:
         plan, client, translated = self._plan, self._client, translate(policy)
         if translated.dropped and is_used:
             plan.notes.append(f"policy {name} loses {first_few(translated.dropped)}, which dwd does not have")
@@ -106,113 +112,123 @@ class IdentityPlanner:
             return
         if is_used:
             self._note_narrowings(f"policy {name}", policy)
-        here = self._name("policy", name)
-        if here in self._policies and self._policies[here].built_in and not self._has(here, translated.document):
-            here = self._name("policy", name, prefix=RENAMED_PREFIX)
-        if here not in self._policies:
-            request = client.iam_pb.PutIamPolicyRequest(name=here, document=translated.document)
+        target = self._claim_name("policy", name)
+        if (
+            target in self._policies
+            and self._policies[target].built_in
+            and not self._has_same_policy(target, translated.document)
+        ):
+            target = self._claim_name("policy", name, prefix=RENAMED_PREFIX)
+        if target not in self._policies:
+            request = client.iam_pb.PutIamPolicyRequest(name=target, document=translated.document)
             plan.add("policy", client.iam.PutIamPolicy, request)
-        elif not self._has(here, translated.document):
-            plan.conflicts.append(f"policy {here} exists with another document; delete it, or make both the same")
-        self._policy_names[name] = here
+        elif not self._has_same_policy(target, translated.document):
+            plan.conflicts.append(f"policy {target} exists with another document; delete it, or make both the same")
+        self._policy_names[name] = target
         self._by_user_name |= {name} if "aws:user" in translated.document else set()
 
     def _note_narrowings(self, holder: str, policy: object) -> None:
         for what in dict.fromkeys(narrowings(json.dumps(policy))):
             self._narrowed[what].append(holder)
 
-    def _has(self, name: str, document: str) -> bool:
+    def _has_same_policy(self, name: str, document: str) -> bool:
         client = self._client
         return means_the_same(client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).document, document)
 
     def _group(self, name: str) -> str:
-        plan, client, here = self._plan, self._client, self._name("group", name)
-        wanted = self._carried(f"group {name}", self._policies_of_group(name))
+        plan, client, target = self._plan, self._client, self._claim_name("group", name)
+        wanted = self._map_policy_names(f"group {name}", self._get_group_policies(name))
         if not self._export.groups[name].enabled:
             plan.notes.append(f"group {name} is disabled, so its policies are not attached")
-        if here not in self._groups:
-            plan.add("group", client.iam.CreateIamGroup, client.iam_pb.IamGroup(name=here, policies=wanted))
-        elif set(self._groups[here].policies) != set(wanted):
-            plan.conflicts.append(f"group {here} exists with other policies; delete it, or make both the same")
-        return here
+        if target not in self._groups:
+            plan.add("group", client.iam.CreateIamGroup, client.iam_pb.IamGroup(name=target, policies=wanted))
+        elif set(self._groups[target].policies) != set(wanted):
+            plan.conflicts.append(f"group {target} exists with other policies; delete it, or make both the same")
+        return target
 
-    def _policies_of_group(self, name: str) -> tuple[str, ...]:
+    def _get_group_policies(self, name: str) -> tuple[str, ...]:
         return self._export.of_groups.get(name, ()) if self._export.groups[name].enabled else ()
 
-    def _user(
+    def _plan_user(
         self, name: str, keys: list[Key], policies: tuple[str, ...], groups: dict[str, str], *, enabled: bool
     ) -> None:
-        plan, client, here = self._plan, self._client, self._name_user(name, keys)
-        if here in self._kept:
+        plan, client, target = self._plan, self._client, self._name_user(name, keys)
+        if target in self._kept:
             missing = ", ".join(key.id for key in keys if key.id not in self._holders)
-            plan.notes.append(f"user {here} is left as it is" + (f", without the keys {missing}" if missing else ""))
+            plan.notes.append(f"user {target} is left as it is" + (f", without the keys {missing}" if missing else ""))
             return
-        attached, found = self._carried(f"user {name}", policies), self._users.get(here)
+        attached, existing = self._map_policy_names(f"user {name}", policies), self._users.get(target)
         if len(groups) > REFERENCES_MAX:
             plan.conflicts.append(f"user {name} is in over {REFERENCES_MAX} groups; merge some in MinIO")
-        if found is None:
-            plan.add("user", client.stub.CreateUser, client.pb.CreateUserRequest(name=here, no_new_buckets=True))
-            found = client.pb.User(enabled=True, no_new_buckets=True)
-        elif more := list(_surplus(found, keys, attached, groups.values())):
+        if existing is None:
+            plan.add("user", client.stub.CreateUser, client.pb.CreateUserRequest(name=target, no_new_buckets=True))
+            existing = client.pb.User(enabled=True, no_new_buckets=True)
+        elif more := list(_list_extra_rights(existing, keys, attached, groups.values())):
             plan.conflicts.append(
-                f"user {here} has {first_few(more)}, unlike the export; remove that, {_or_keep(here)}"
+                f"user {target} has {first_few(more)}, unlike the export; remove that, {_suggest_keep(target)}"
             )
             return
-        held = {*policies, *(one for group in groups for one in self._policies_of_group(group))}
-        self._standing(name, here, found, held, enabled=enabled)
-        if not (found.minio_compatible or found.keys) and plan.can_be_compatible():
-            plan.add("user setting", client.stub.SetUser, client.pb.SetUserRequest(name=here, minio_compatible=True))
-        owns_buckets = not found.minio_compatible and (found.keys or not plan.can_be_compatible())
+        held = {*policies, *(policy_name for group in groups for policy_name in self._get_group_policies(group))}
+        self._plan_user_status(name, target, existing, held, enabled=enabled)
+        if not (existing.minio_compatible or existing.keys) and plan.can_be_compatible():
+            plan.add("user setting", client.stub.SetUser, client.pb.SetUserRequest(name=target, minio_compatible=True))
+        owns_buckets = not existing.minio_compatible and (existing.keys or not plan.can_be_compatible())
         ownership = "have full access to buckets that they create, and " if owns_buckets else ""
         plan.note_once(f"unlike in MinIO, users {ownership}may abort their own uploads")
-        for policy in sorted(set(attached) - set(found.policies)):
-            plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[here]))
-        for group in sorted(set(groups.values()) - set(found.groups)):
+        for policy in sorted(set(attached) - set(existing.policies)):
+            plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[target]))
+        for group in sorted(set(groups.values()) - set(existing.groups)):
             plan.add(
-                "membership", client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=group, add_users=[here])
+                "membership", client.iam.SetIamGroup, client.iam_pb.SetIamGroupRequest(name=group, add_users=[target])
             )
         for key in keys:
             limit = key.policy and limit_key_policy(key.policy, map(self._export.policies.get, held))
-            self._key(replace(key, policy=limit), here, is_renamed=here != name)
+            self._plan_key(replace(key, policy=limit), target, is_renamed=target != name)
 
     def _name_user(self, name: str, keys: list[Key]) -> str:
-        """Avoids the name of one of the cluster's administrators, whose rights the keys must not get."""
-        here, holders = _spelled("user", name), {self._holders.get(key.id) for key in keys}
-        is_taken = here in self._users and self._users[here].admin and here not in holders | self._kept
-        was_renamed = _spelled("user", RENAMED_PREFIX + name) in holders
-        return self._name("user", name, prefix=RENAMED_PREFIX if is_taken or was_renamed else "")
+        """Chooses the user's name in dwd. It avoids administrators' names, so the keys do not gain their rights."""
+        target, holders = _sanitize_name("user", name), {self._holders.get(key.id) for key in keys}
+        is_taken = target in self._users and self._users[target].admin and target not in holders | self._kept
+        was_renamed = _sanitize_name("user", RENAMED_PREFIX + name) in holders
+        return self._claim_name("user", name, prefix=RENAMED_PREFIX if is_taken or was_renamed else "")
 
-    def _standing(self, name: str, here: str, found: admin_pb2.User, held: set[str], *, enabled: bool) -> None:
+    def _plan_user_status(
+        self, name: str, target: str, existing: admin_pb2.User, held: set[str], *, enabled: bool
+    ) -> None:
         plan, client = self._plan, self._client
-        is_renamed = here != name
+        is_renamed = target != name
         unsafe = sorted(held & self._lost_denials | (held & self._by_user_name if is_renamed else set()))
         if unsafe and enabled:
-            then = f"limit and enable it yourself, and pass --keep-user {here} from then on"
+            advice = f"limit and enable it yourself, and pass --keep-user {target} from then on"
             plan.omissions.append(
-                f"user {name} is disabled, because policy {first_few(unsafe)} would not limit it; {then}"
+                f"user {name} is disabled, because policy {first_few(unsafe)} would not limit it; {advice}"
             )
-        elif enabled and not found.enabled:
-            plan.notes.append(f"user {here} is disabled here, and stays so")
-        must_disable = found.enabled and (not enabled or bool(unsafe))
-        if must_disable or not found.no_new_buckets:
-            request = client.pb.SetUserRequest(name=here, enabled=False if must_disable else None, no_new_buckets=True)
+        elif enabled and not existing.enabled:
+            plan.notes.append(f"user {target} is disabled here, and stays so")
+        must_disable = existing.enabled and (not enabled or bool(unsafe))
+        if must_disable or not existing.no_new_buckets:
+            request = client.pb.SetUserRequest(
+                name=target, enabled=False if must_disable else None, no_new_buckets=True
+            )
             plan.add("user setting", client.stub.SetUser, request)
 
-    def _key(self, key: Key, user: str, *, is_renamed: bool) -> None:
+    def _plan_key(self, key: Key, user: str, *, is_renamed: bool) -> None:
         plan, client, holder = self._plan, self._client, self._holders.get(key.id)
         is_off = (not key.enabled and key.id != key.parent) or 0 < key.expires_unix_ms <= now_unix_ms() + 60_000
         if holder is not None:
             if holder != user:
                 plan.conflicts.append(f"key {key.id} exists, and belongs to user {holder}; delete it")
             else:
-                self._existing_key(key, next(one for one in self._users[user].keys if one.id == key.id), is_off=is_off)
+                self._plan_existing_key(
+                    key, next(stored for stored in self._users[user].keys if stored.id == key.id), is_off=is_off
+                )
             return
         if is_off:
             plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
             return
         translated = translate(key.policy or {})
         policy = translated.document
-        problem = translated.problem or self._problem_of_field("key.id", key.id) or self._problem_in_regions(key)
+        problem = translated.problem or self._check_field("key.id", key.id) or self._check_key_reuse(key)
         if key.policy is not None and not problem:
             problem = plan.check("iam-policy", policy).problem if policy else "its policy allows nothing in S3"
             problem = problem or (
@@ -229,28 +245,28 @@ class IdentityPlanner:
         )
         plan.add("key", client.stub.CreateAccessKey, request)
 
-    def _existing_key(self, key: Key, found: admin_pb2.AccessKey, *, is_off: bool) -> None:
+    def _plan_existing_key(self, key: Key, stored: admin_pb2.AccessKey, *, is_off: bool) -> None:
         plan, client = self._plan, self._client
-        if not found.enabled:
+        if not stored.enabled:
             plan.notes += [] if is_off else [f"key {key.id} is disabled here, and stays so"]
         elif is_off:
             plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
-        elif differing := self._difference(key, found):
-            then = (
-                f"regions cannot use an ID twice, so replace it with a new key, and pass --keep-user {found.user}"
+        elif differing := self._find_difference(key, stored):
+            advice = (
+                f"regions cannot use an ID twice, so replace it with a new key, and pass --keep-user {stored.user}"
                 if self._has_regions
                 else f"delete it with `dwctl key delete {key.id}`, and it is created again"
             )
-            plan.conflicts.append(f"key {key.id} has another {differing} than in the export; {then}")
+            plan.conflicts.append(f"key {key.id} has another {differing} than in the export; {advice}")
 
     @cached_property
     def _has_regions(self) -> bool:
         client = self._client
         return bool(client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions)
 
-    def _difference(self, key: Key, found: admin_pb2.AccessKey) -> str:
-        has_other_expiry = key.is_expiry_known and found.expires_unix_ms != key.expires_unix_ms
-        if has_other_expiry or not self._has_limit(found, key.policy):
+    def _find_difference(self, key: Key, stored: admin_pb2.AccessKey) -> str:
+        has_other_expiry = key.is_expiry_known and stored.expires_unix_ms != key.expires_unix_ms
+        if has_other_expiry or not self._has_limit(stored, key.policy):
             return "policy or expiry"
         return "" if self._has_secret(key) else "secret"
 
@@ -258,7 +274,7 @@ class IdentityPlanner:
         request = self._client.iam_pb.VerifyAccessKeyRequest(id=key.id, secret=key.secret)
         return bool(self._client.ask(self._client.iam.VerifyAccessKey, request).matches)
 
-    def _problem_in_regions(self, key: Key) -> str:
+    def _check_key_reuse(self, key: Key) -> str:
         try:
             _ = self._has_regions and self._has_secret(key)
         except AlreadyExists:
@@ -267,51 +283,53 @@ class IdentityPlanner:
             pass
         return ""
 
-    def _has_limit(self, found: admin_pb2.AccessKey, policy: object) -> bool:
-        if policy is None or not found.has_policy:
-            return policy is None and not found.has_policy
-        stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=found.id))
+    def _has_limit(self, key: admin_pb2.AccessKey, policy: object) -> bool:
+        if policy is None or not key.has_policy:
+            return policy is None and not key.has_policy
+        stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=key.id))
         return means_the_same(stored.policy, translate(policy).document or "{}")
 
-    def _problem_of_field(self, field: str, value: str) -> str:
+    def _check_field(self, field: str, value: str) -> str:
         client = self._client
         return client.ask(
             client.validation.TestField, client.validation_pb.TestFieldRequest(name=field, value=value.encode())
         ).message
 
-    def _carried(self, holder: str, policies: Iterable[str]) -> list[str]:
-        names = sorted({self._policy_names[one] for one in policies if one in self._policy_names})
+    def _map_policy_names(self, holder: str, policies: Iterable[str]) -> list[str]:
+        names = sorted({self._policy_names[policy] for policy in policies if policy in self._policy_names})
         if len(names) > REFERENCES_MAX:
             self._plan.conflicts.append(f"{holder} has over {REFERENCES_MAX} policies; merge some in MinIO")
         return names
 
-    def _name(self, kind: str, name: str, *, prefix: str = "") -> str:
+    def _claim_name(self, kind: str, name: str, *, prefix: str = "") -> str:
         """Returns a name that dwd accepts. Key IDs do not change, so applications do not notice."""
-        here = _spelled(kind, prefix + name)
-        if (first := self._claimed.setdefault((kind, here), name)) != name:
-            self._plan.conflicts.append(f"{kind} {first} and {kind} {name} would both be {here}; rename one in MinIO")
-        elif here != name:
-            self._plan.notes.append(f"{kind} {name} is called {here}")
-        return here
+        target = _sanitize_name(kind, prefix + name)
+        if (first := self._claimed.setdefault((kind, target), name)) != name:
+            self._plan.conflicts.append(f"{kind} {first} and {kind} {name} would both be {target}; rename one in MinIO")
+        elif target != name:
+            self._plan.notes.append(f"{kind} {name} is called {target}")
+        return target
 
 
-def _spelled(kind: str, name: str) -> str:
-    spelled, others = (name.lower(), r"[^a-z0-9._@-]") if kind == "user" else (name, r"[^A-Za-z0-9._@+=-]")
-    here = re.sub(others, "-", spelled)
-    return (here if here[:1].isalnum() else f"minio{here}")[: NAME_CHARACTERS_MAX if kind == "user" else 128]
+def _sanitize_name(kind: str, name: str) -> str:
+    spelled, forbidden = (name.lower(), r"[^a-z0-9._@-]") if kind == "user" else (name, r"[^A-Za-z0-9._@+=-]")
+    cleaned = re.sub(forbidden, "-", spelled)
+    return (cleaned if cleaned[:1].isalnum() else f"minio{cleaned}")[: NAME_CHARACTERS_MAX if kind == "user" else 128]
 
 
-def _surplus(found: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]) -> Iterator[str]:
-    """Yields what an existing user has beyond the export. One who was moved may also have keys of dwd's own."""
-    exported = {one.id for one in keys}
-    is_moved = any(one.id in exported for one in found.keys)
-    others = (one.id for one in found.keys if one.enabled and one.id not in exported)
-    yield from ["the rights of an administrator"] if found.admin else []
-    yield from (f"key {one}" for one in others if not (is_moved and one.startswith(OWN_KEY_PREFIX)))
-    yield from (f"policy {one}" for one in sorted(set(found.policies) - set(policies)))
-    yield from (f"group {one}" for one in sorted(set(found.groups) - set(groups)))
-    yield from (f"role {one}" for one in found.roles)
+def _list_extra_rights(
+    user: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]
+) -> Iterator[str]:
+    """Yields the keys and rights that a user has beyond the export. A migrated user may also have dwd keys."""
+    exported = {key.id for key in keys}
+    is_moved = any(key.id in exported for key in user.keys)
+    others = (key.id for key in user.keys if key.enabled and key.id not in exported)
+    yield from ["the rights of an administrator"] if user.admin else []
+    yield from (f"key {name}" for name in others if not (is_moved and name.startswith(OWN_KEY_PREFIX)))
+    yield from (f"policy {name}" for name in sorted(set(user.policies) - set(policies)))
+    yield from (f"group {name}" for name in sorted(set(user.groups) - set(groups)))
+    yield from (f"role {name}" for name in user.roles)
 
 
-def _or_keep(user: str) -> str:
+def _suggest_keep(user: str) -> str:
     return f"or pass --keep-user {user}"

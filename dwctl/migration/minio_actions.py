@@ -1,4 +1,4 @@
-"""Says which of dwd's actions a statement of MinIO decides.
+"""Maps the actions in a MinIO policy statement to dwd's actions.
 
 MinIO checks fewer actions than AWS. An action on an object also covers its versions, and the rights on a bucket's
 policy also cover ACLs and the settings that MinIO lacks.
@@ -32,7 +32,7 @@ DECIDED_BY = {
     "s3:DeleteBucketWebsite": "s3:PutBucketPolicy",
     "s3:ListBucketVersions": "s3:ListBucket",
 }
-"""For an action of dwd, the other action that MinIO checks for the same request."""
+"""Maps a dwd action to the action that MinIO checks for the same request."""
 ON_OBJECT_ACLS = _name_actions("Get Put", "ObjectAcl ObjectVersionAcl")
 ON_OBJECTS = (
     _name_actions("Get Put Delete", "Object ObjectTagging ObjectVersionTagging")

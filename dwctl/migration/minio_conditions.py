@@ -19,7 +19,10 @@ _ALL, _ANY = "ForAllValues", "ForAnyValue"
 
 
 def translate_conditions(given: Mapping[str, Mapping[str, Any]], *, is_anonymous: bool) -> Conditions | None:
-    """Returns None if they never hold in MinIO. Raises InvalidArgument if dwd cannot express them."""
+    """Returns equivalent dwd conditions, or None if they never hold in MinIO.
+
+    Raises InvalidArgument if dwd cannot express them.
+    """
     translated: Conditions = {}
     never_absent = _NEVER_ABSENT | OF_SIGNED_REQUESTS if is_anonymous else _NEVER_ABSENT
     for operator, keys in given.items():

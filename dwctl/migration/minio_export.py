@@ -22,7 +22,7 @@ from dwd.base.units import MIB, format_bytes
 from dwd.base.user_files import decode, read_text
 
 BYTES_MAX = 256 * MIB
-"""Of all files in one export, unpacked."""
+"""The maximum unpacked size of an export."""
 BUCKET_FILES = frozenset(
     {
         "bucket-encryption.xml",
@@ -61,7 +61,7 @@ class Group:
 
 @frozen
 class IamExport:
-    """The three mappings give the names of policies. `of_others` is for users of LDAP and OIDC."""
+    """A parsed IAM export. The `of_*` fields list attached policy names. `of_others` covers LDAP and OIDC users."""
 
     users: tuple[Key, ...]
     service_accounts: tuple[Key, ...]
@@ -73,9 +73,9 @@ class IamExport:
 
 
 def read_iam(path: Path) -> IamExport:
-    """Raises InvalidArgument."""
-    with _understood(path, "mc admin cluster iam export"):
-        files = {name.name: text for name, text in _files(path).items()}
+    """Parses an IAM export. Raises InvalidArgument."""
+    with _translate_errors(path, "mc admin cluster iam export"):
+        files = {name.name: text for name, text in _read_files(path).items()}
 
         def entries(name: str) -> dict[str, Any]:
             try:
@@ -84,18 +84,22 @@ def read_iam(path: Path) -> IamExport:
                 raise KeyError(f"valid JSON in {name}.json, line {error.lineno}, column {error.colno}") from None
 
         def mappings(name: str) -> dict[str, tuple[str, ...]]:
-            listed = {who: one["policy"].split(",") for who, one in entries(name).items()}
-            return {who: names for who, each in listed.items() if (names := tuple(filter(None, map(str.strip, each))))}
+            listed = {holder: entry["policy"].split(",") for holder, entry in entries(name).items()}
+            return {
+                holder: names
+                for holder, policies in listed.items()
+                if (names := tuple(filter(None, map(str.strip, policies))))
+            }
 
         return IamExport(
             users=tuple(
-                Key(id=name, secret=_text(one["secretKey"]), parent=name, enabled=_is_enabled(one))
-                for name, one in entries("users").items()
+                Key(id=name, secret=_require_text(entry["secretKey"]), parent=name, enabled=_is_enabled(entry))
+                for name, entry in entries("users").items()
             ),
-            service_accounts=tuple(_service_account(name, one) for name, one in entries("svcaccts").items()),
+            service_accounts=tuple(_parse_service_account(name, entry) for name, entry in entries("svcaccts").items()),
             groups={
-                name: Group(members=tuple(map(_text, one.get("members") or ())), enabled=_is_enabled(one))
-                for name, one in entries("groups").items()
+                name: Group(members=tuple(map(_require_text, entry.get("members") or ())), enabled=_is_enabled(entry))
+                for name, entry in entries("groups").items()
             },
             policies=entries("policies"),
             of_users=mappings("user_mappings"),
@@ -107,8 +111,8 @@ def read_iam(path: Path) -> IamExport:
 def read_buckets(path: Path) -> dict[str, dict[str, str]]:
     """Returns the text of each bucket's files, by their names. Raises InvalidArgument."""
     buckets: dict[str, dict[str, str]] = {}
-    with _understood(path, "mc admin cluster bucket export"):
-        for name, text in sorted(_files(path).items()):
+    with _translate_errors(path, "mc admin cluster bucket export"):
+        for name, text in sorted(_read_files(path).items()):
             buckets.setdefault(name.parent.name, {})[name.name] = text
         buckets = {name: files for name, files in buckets.items() if name and not BUCKET_FILES.isdisjoint(files)}
         if not buckets:
@@ -116,21 +120,21 @@ def read_buckets(path: Path) -> dict[str, dict[str, str]]:
     return buckets
 
 
-def _service_account(name: str, found: Mapping[str, Any]) -> Key:
-    ends = datetime.fromisoformat(found["expiration"]) if found.get("expiration") else None
-    policy, claims = found.get("sessionPolicy"), found.get("claims") or {}
-    if ends is None and isinstance(claims.get("exp"), int | float) and claims["exp"] > 0:
-        ends = datetime.fromtimestamp(claims["exp"], UTC)
+def _parse_service_account(name: str, entry: Mapping[str, Any]) -> Key:
+    expiry = datetime.fromisoformat(entry["expiration"]) if entry.get("expiration") else None
+    policy, claims = entry.get("sessionPolicy"), entry.get("claims") or {}
+    if expiry is None and isinstance(claims.get("exp"), int | float) and claims["exp"] > 0:
+        expiry = datetime.fromtimestamp(claims["exp"], UTC)
     is_blank = policy is not None and not any(policy.values()) and policy.get("Statement") is None
     is_limited = (claims.get("sa-policy") == "embedded-policy" and not is_blank) or (policy or {}).get("Statement")
     return Key(
         id=name,
-        secret=_text(found["secretKey"]),
-        parent=_text(found["parent"]),
-        enabled=_is_enabled({"status": found["status"] or "on"}),
-        expires_unix_ms=int(ends.timestamp() * 1_000) if ends and ends.year > 1970 else 0,
+        secret=_require_text(entry["secretKey"]),
+        parent=_require_text(entry["parent"]),
+        enabled=_is_enabled({"status": entry["status"] or "on"}),
+        expires_unix_ms=int(expiry.timestamp() * 1_000) if expiry and expiry.year > 1970 else 0,
         policy=(policy or {}) if is_limited else None,
-        is_expiry_known=ends is not None,
+        is_expiry_known=expiry is not None,
     )
 
 
@@ -140,22 +144,22 @@ def _is_enabled(entry: Mapping[str, Any]) -> bool:
     return entry["status"] in {"enabled", "on"}
 
 
-def _text(value: object) -> str:
+def _require_text(value: object) -> str:
     if not isinstance(value, str):
         raise TypeError("a name or secret is not text")
     return value
 
 
-def _files(path: Path) -> dict[PurePosixPath, str]:
-    """Also takes an export that was unpacked, or packed again with a folder around it."""
+def _read_files(path: Path) -> dict[PurePosixPath, str]:
+    """Reads an export's JSON and XML files from a ZIP archive or an unpacked directory, at any depth."""
     if path.is_dir():
-        found = {PurePosixPath(one): one for one in path.resolve().rglob("*") if one.is_file()}
-        _require_small(sum(one.stat().st_size for one in found.values()))
-        return {name: read_text(one, bytes_max=BYTES_MAX) for name, one in found.items() if _is_content(name)}
+        paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if file.is_file()}
+        _require_small(sum(file.stat().st_size for file in paths.values()))
+        return {name: read_text(file, bytes_max=BYTES_MAX) for name, file in paths.items() if _is_content(name)}
     with zipfile.ZipFile(path) as archive:
-        members = {PurePosixPath(one.filename.replace("\\", "/")): one for one in archive.infolist()}
-        _require_small(sum(one.file_size for one in members.values()))
-        return {name: decode(archive.read(one)) for name, one in members.items() if _is_content(name)}
+        members = {PurePosixPath(file.filename.replace("\\", "/")): file for file in archive.infolist()}
+        _require_small(sum(file.file_size for file in members.values()))
+        return {name: decode(archive.read(file)) for name, file in members.items() if _is_content(name)}
 
 
 def _is_content(name: PurePosixPath) -> bool:
@@ -168,8 +172,8 @@ def _require_small(size: int) -> None:
 
 
 @contextmanager
-def _understood(path: Path, command: str) -> Iterator[None]:
-    """The message never quotes the export, which holds secrets."""
+def _translate_errors(path: Path, command: str) -> Iterator[None]:
+    """Converts parsing errors to InvalidArgument. The message never quotes the export, which holds secrets."""
     try:
         with blaming(path):
             yield

@@ -1,4 +1,4 @@
-"""Rewrites MinIO's lifecycle rules one by one, so that a rule that dwd lacks does not cost the others.
+"""Translates MinIO's lifecycle rules one by one, so that an unsupported rule does not block the others.
 
 MinIO writes these documents itself, so their elements have no prefixes, attributes or comments.
 
@@ -20,7 +20,7 @@ _ACTION = re.compile(r"<(\w*Expiration|\w*Transition|AbortIncompleteMultipartUpl
 
 @dataclass(slots=True)
 class LifecycleTranslation:
-    """`document` is empty if no rule is left."""
+    """The translated lifecycle rules. `document` is empty if no rule remains."""
 
     document: str = ""
     notes: list[str] = field(default_factory=list)
@@ -30,7 +30,7 @@ class LifecycleTranslation:
 def translate_lifecycle(
     document: str, classes: Collection[str], find_problem: Callable[[str], str]
 ) -> LifecycleTranslation:
-    """Takes the cluster's storage classes, and a function that returns why the cluster would refuse a document."""
+    """Translates the rules for the given storage classes. `find_problem` returns why dwd would reject a document."""
     result, rules = LifecycleTranslation(), list[tuple[str, str]]()
     if document.strip() and not document.rstrip().endswith("</LifecycleConfiguration>"):
         return LifecycleTranslation(omissions=["its lifecycle rules, which cannot be read"])

@@ -1,4 +1,4 @@
-"""Rewrites MinIO's policies so that they decide in dwd what they decide in MinIO.
+"""Translates MinIO's policies so that they produce the same access decisions in dwd.
 
 Apart from actions and conditions, MinIO departs from AWS in these ways, and dwd does not:
 
@@ -44,9 +44,9 @@ _ALSO_NEEDED = (
 
 @frozen
 class Translation:
-    """`document` is empty if no statement is left. `dropped` names what has no meaning in dwd.
+    """A translated policy. `document` is empty if no statement remains, and `dropped` lists unsupported parts.
 
-    `denies` says that it can refuse a signed request. With a `problem`, the document must not be used.
+    `denies` is true if it can deny a signed request. If `problem` is set, the document must not be used.
     """
 
     document: str
@@ -56,7 +56,7 @@ class Translation:
 
 
 def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
-    kept, dropped, statements = list[Statement](), list[str](), None
+    translated, dropped, statements = list[Statement](), list[str](), None
     try:
         statements = _read_statements(policy)
         for statement in statements:
@@ -64,14 +64,16 @@ def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
                 dropped.append("statements for named principals, which MinIO ignores")
                 continue
             dropped += sorted(action for action in statement.get("Action", ()) if not expand_actions([action]))
-            kept += _translate_statement(statement, of_bucket=of_bucket)
-        denies = any(statement["Effect"] == "Deny" for statement in kept)
+            translated += _translate_statement(statement, of_bucket=of_bucket)
+        denies = any(statement["Effect"] == "Deny" for statement in translated)
         if of_bucket:
-            kept, denies = _confine_to_anonymous(kept)
+            translated, denies = _confine_to_anonymous(translated)
     except InvalidArgument as error:
         denies = statements is None or any(statement["Effect"] == "Deny" for statement in statements)
         return Translation(document=json.dumps(policy), dropped=(), denies=denies, problem=error.message)
-    document = json.dumps({"Version": "2012-10-17", "Statement": kept}, separators=(",", ":")) if kept else ""
+    document = (
+        json.dumps({"Version": "2012-10-17", "Statement": translated}, separators=(",", ":")) if translated else ""
+    )
     return Translation(document=document, dropped=tuple(dict.fromkeys(dropped)), denies=denies)
 
 
@@ -95,7 +97,7 @@ def narrowings(document: str) -> Iterator[str]:
 
 
 def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
-    """Returns a key's policy, with a Deny on listing versions if it and its user's allow that by different actions.
+    """Adds a Deny on listing versions to a key's policy if the key and its user allow different listing actions.
 
     MinIO needs both to allow the same action, but after translation both name ListBucketVersions.
     """
@@ -108,7 +110,7 @@ def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
 
 def means_the_same(one: str, other: str) -> bool:
     """Compares two documents without regard to the order of their lists."""
-    return bool(_sorted(json.loads(one)) == _sorted(json.loads(other)))
+    return bool(_sort_deeply(json.loads(one)) == _sort_deeply(json.loads(other)))
 
 
 def _describe_wider_denial(statement: Statement) -> Iterator[str]:
@@ -132,13 +134,13 @@ def _find_sole_listings(policy: Any) -> set[frozenset[str]]:
 
 
 def _read_statements(policy: Any) -> list[Statement]:
-    """Returns them with lists for single values, and without empty elements. Raises InvalidArgument."""
+    """Returns the statements with lists for single values, and without empty elements. Raises InvalidArgument."""
     policy = json.loads(json.dumps(policy).replace("${aws:userid}", "${aws:username}"))
-    statements: list[Any] = _listed(policy.get("Statement")) if isinstance(policy, dict) else [None]
+    statements: list[Any] = _to_list(policy.get("Statement")) if isinstance(policy, dict) else [None]
     if not all(map(_is_well_formed, statements)):
         raise InvalidArgument("migrate.export", "a statement has an unknown form")
     return [
-        {name: _listed(value) if name in _LISTS else value for name, value in statement.items() if value}
+        {name: _to_list(value) if name in _LISTS else value for name, value in statement.items() if value}
         for statement in statements
     ]
 
@@ -150,7 +152,7 @@ def _is_well_formed(statement: Any) -> bool:
         statement.get("Effect") in ("Allow", "Deny")
         and bool(statement.get("Action") or statement.get("NotAction"))
         and not (statement.get("Resource") and statement.get("NotResource"))
-        and all(isinstance(text, str) for name in _LISTS for text in _listed(statement.get(name)))
+        and all(isinstance(text, str) for name in _LISTS for text in _to_list(statement.get(name)))
         and all(isinstance(keys, dict) for keys in conditions.values())
     )
 
@@ -172,7 +174,10 @@ def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[S
 
 
 def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
-    """An Allow gains no action or resource, because `mc anonymous set none` removes only those that it knows."""
+    """Yields the actions and resources for a bucket policy statement.
+
+    An Allow is never extended, because `mc anonymous set none` removes only the entries that it knows.
+    """
     patterns = _get_patterns(statement)
     buckets = {pattern for pattern in patterns if "/" not in pattern}
     if statement["Effect"] == "Allow":
@@ -181,7 +186,7 @@ def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator
         yield actions & ON_OBJECT_ACLS, {f"{bucket}/*" for bucket in buckets}
         patterns = _add_folders(patterns)
     yield (
-        _drop_idle(statement, actions - ON_OBJECT_ACLS - {"s3:CreateBucket", "s3:ListAllMyBuckets"}, patterns),
+        _drop_inapplicable(statement, actions - ON_OBJECT_ACLS - {"s3:CreateBucket", "s3:ListAllMyBuckets"}, patterns),
         patterns,
     )
 
@@ -208,7 +213,7 @@ def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[t
     elif statement["Effect"] == "Allow":
         yield actions, objects | buckets
     else:
-        yield _drop_idle(statement, actions, objects | buckets), objects | buckets
+        yield _drop_inapplicable(statement, actions, objects | buckets), objects | buckets
 
 
 def _loses_object_acls(statement: Statement) -> bool:
@@ -219,8 +224,8 @@ def _loses_object_acls(statement: Statement) -> bool:
     return "NotResource" in statement or any(kept.isdisjoint({bucket, f"{bucket}/*"}) for bucket in buckets)
 
 
-def _drop_idle(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
-    """Leaves out the actions that none of the resources has, which dwd would refuse. A Deny keeps its wildcards."""
+def _drop_inapplicable(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
+    """Removes actions that apply to none of the resources, which dwd would reject. A Deny keeps its wildcards."""
     if "Resource" in statement and all("/" in pattern for pattern in patterns):
         actions -= ON_BUCKETS
     if "Resource" in statement and not any(map(_can_match_objects, patterns)):
@@ -286,14 +291,14 @@ def _depends_on_caller(statement: Statement) -> bool:
 
 def _is_for_everybody(statement: dict[str, Any]) -> bool:
     principal = statement.get("Principal")
-    return "*" in _listed(principal.get("AWS") if isinstance(principal, dict) else principal)
+    return "*" in _to_list(principal.get("AWS") if isinstance(principal, dict) else principal)
 
 
-def _listed(value: Any) -> list[Any]:
+def _to_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [] if value is None else [value]
 
 
-def _sorted(value: Any) -> Any:
+def _sort_deeply(value: Any) -> Any:
     if isinstance(value, dict):
-        return {name: _sorted(one) for name, one in sorted(value.items())}
-    return sorted(map(_sorted, value), key=json.dumps) if isinstance(value, list) else value
+        return {name: _sort_deeply(item) for name, item in sorted(value.items())}
+    return sorted(map(_sort_deeply, value), key=json.dumps) if isinstance(value, list) else value

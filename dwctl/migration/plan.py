@@ -1,4 +1,4 @@
-"""What a migration would change, and what it cannot carry."""
+"""Collects the changes that a migration will make, and the items that it cannot migrate."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ VERSION_SECONDS = 300.0
 
 @dataclass(slots=True)
 class Plan:
-    """Steps are planned only for what is missing, so a migration that was interrupted can be planned again."""
+    """The steps of a migration. Only missing items get a step, so an interrupted migration can be planned again."""
 
     client: Client
     steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
-    """Each has a noun for what it adds. Their order keeps a key from ever having more rights than it should."""
+    """Pairs of resource kind and action. Their order ensures that a key never has excess rights."""
     final_steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
-    """Each has its bucket. They wait until its objects are here, because they would delete or refuse some."""
+    """Pairs of bucket and action. They run after the copy, because they could delete or reject objects."""
     notes: list[str] = field(default_factory=list)
     omissions: list[str] = field(default_factory=list)
-    """What is not carried. The operator has to accept these."""
+    """Items that cannot be migrated. The operator must accept them."""
     conflicts: list[str] = field(default_factory=list)
-    """What the cluster already has in another form. These stop the migration."""
+    """Existing resources that differ from the export. They block the migration."""
     _active_version: int | None = field(default=None, init=False)
 
     def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
-        """With `after`, the step waits until that bucket is finished."""
+        """Adds a step. If `after` names a bucket, the step runs once that bucket is finished."""
         (self.final_steps if after else self.steps).append(
             (after or noun, partial(self.client.change, method, request))
         )
@@ -50,7 +50,7 @@ class Plan:
             self.notes.append(note)
 
     def can_be_compatible(self) -> bool:
-        """Returns whether the cluster has the switch for MinIO's clients, and notes it if not."""
+        """Returns whether the cluster supports MinIO compatibility, and adds a note if not."""
         if self._active_version is None:
             request = self.client.upgrades_pb.ListMigrationsRequest()
             reply = self.client.ask(self.client.upgrades.ListMigrations, request, seconds=VERSION_SECONDS)
@@ -68,7 +68,7 @@ class Plan:
         ]
         return [
             f"add {', '.join(added)}" if added else "nothing to add: the users, policies and buckets are here",
-            *(f"note: {one}" for one in self.notes),
-            *(f"NOT CARRIED: {one}" for one in self.omissions),
-            *(f"CONFLICT: {one}" for one in self.conflicts),
+            *(f"note: {text}" for text in self.notes),
+            *(f"NOT CARRIED: {text}" for text in self.omissions),
+            *(f"CONFLICT: {text}" for text in self.conflicts),
         ]

@@ -1,4 +1,4 @@
-"""Identifies the server of a migration. Its address does that, because a remote can be renamed or pointed elsewhere."""
+"""Identifies a migration's source server by address, because a remote can be renamed or redirected."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Source:
-    """`addresses` begins with the current one. `aliases` are all remotes that have one of them."""
+    """The source server. `addresses` starts with the current one, and `aliases` lists the remotes that use any."""
 
     remote: str
     addresses: tuple[str, ...]
@@ -19,7 +19,7 @@ class Source:
 
 def find_source(client: Client, remote: str, former_addresses: Iterable[str]) -> Source:
     remotes = client.ask(client.remotes.ListRemotes, client.remotes_pb.ListRemotesRequest()).remotes
-    known = {one.name: one.endpoint.rstrip("/") or one.name for one in remotes}
-    addresses = (known.get(remote, remote), *(one.rstrip("/") for one in former_addresses))
+    known = {info.name: info.endpoint.rstrip("/") or info.name for info in remotes}
+    addresses = (known.get(remote, remote), *(address.rstrip("/") for address in former_addresses))
     aliases = frozenset(name for name, address in known.items() if address in addresses)
     return Source(remote=remote, addresses=addresses, aliases=aliases)

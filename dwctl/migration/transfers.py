@@ -25,7 +25,7 @@ _CAUSES = {
 
 
 class Transfers:
-    """`results` has the conclusion of each bucket's import, and `failures` its error."""
+    """Runs import and mirror jobs, and records each bucket's outcome in `results` or `failures`."""
 
     def __init__(self, client: Client, sink: Output, source: Source, *, rate: str, force: bool) -> None:
         self._force, self._aliases = force, source.aliases
@@ -38,30 +38,30 @@ class Transfers:
         return set(self._client.ask(self._client.remotes.ListRemoteBuckets, request).buckets)
 
     def mirrored(self) -> set[str]:
-        return {job.arguments["here"] for job in self._jobs(MIRROR) if job.arguments["remote"] in self._aliases}
+        return {job.arguments["here"] for job in self._list_jobs(MIRROR) if job.arguments["remote"] in self._aliases}
 
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
-        """Imports the buckets that have no mirror, and starts one. Returns those for which there was no room.
+        """Imports and starts mirroring each bucket without a mirror. Returns those that exceed MIRRORS_MAX.
 
         A mirror through another remote is replaced, because that may have a former address.
         """
-        self._cancel((job for job in self._jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
-        mirrored, left = self.mirrored(), []
-        for bucket in self._import({one: {} for one in buckets if one not in mirrored}):
+        self._cancel((job for job in self._list_jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
+        mirrored, unmirrored = self.mirrored(), []
+        for bucket in self._import({name: {} for name in buckets if name not in mirrored}):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
                 mirrored.add(bucket)
             else:
-                left.append(bucket)
-        return left
+                unmirrored.append(bucket)
+        return unmirrored
 
     def finish(self, buckets: Sequence[str], gone: Collection[str], in_use: Collection[str]) -> Iterator[str]:
-        """Ends the mirrors, also of those that are `gone`. Yields each bucket once a whole pass finds no difference.
+        """Stops the mirrors of `buckets` and `gone`, and yields each bucket once a full pass finds no difference.
 
-        Buckets that are `in_use` here only gain what they lack.
+        Buckets in `in_use` only receive missing data.
         """
-        self._cancel((job for kind in (MIRROR, IMPORT) for job in self._jobs(kind)), {*buckets, *gone})
-        yield from self._import({one: {"in_use" if one in in_use else "delete": "yes"} for one in buckets})
+        self._cancel((job for kind in (MIRROR, IMPORT) for job in self._list_jobs(kind)), {*buckets, *gone})
+        yield from self._import({name: {"in_use" if name in in_use else "delete": "yes"} for name in buckets})
 
     def _cancel(self, jobs: Iterable[jobs_pb2.JobInfo], buckets: Collection[str]) -> None:
         client, running = self._client, [job.job for job in jobs if job.arguments["here"] in buckets]
@@ -71,7 +71,7 @@ class Transfers:
             _ = follow_job(client, Output(as_json=True), job)
 
     def _import(self, flags: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
-        """Takes the flags for each bucket. Yields each that was copied whole. One that fails does not stop the rest."""
+        """Imports each bucket with its flags, and yields those that succeed. A failure does not stop the rest."""
         buckets, best_effort = list(flags), "yes" if self._force else ""
         for first in range(0, len(buckets), IMPORTS_AT_ONCE):
             started = {}
@@ -95,15 +95,15 @@ class Transfers:
         arguments = given(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)
         return start_job(self._client, self._sink, kind, arguments)
 
-    def _jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
-        """Yields the jobs of migrations through any remote: one that is missed would go on replacing objects."""
+    def _list_jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
+        """Yields the migration jobs of all remotes, because a missed job would keep replacing objects."""
         client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind)
         while True:
             page = client.ask(client.jobs.ListJobs, request)
             for job in page.jobs:
-                said = job.arguments
-                named = said.get("there"), said.get("versions"), said.get("prefix", "")
-                if named == (said.get("here"), "yes", ""):
+                arguments = job.arguments
+                named = arguments.get("there"), arguments.get("versions"), arguments.get("prefix", "")
+                if named == (arguments.get("here"), "yes", ""):
                     yield job
             if not (page.more and page.jobs):
                 return
