@@ -23,7 +23,7 @@ from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 
 ADDRESSES_MAX = 8
-"""Probed side by side; more would not tell more."""
+"""The most addresses probed in parallel. More would add no information."""
 STEP_SECONDS = 1.5
 """The deadline of each step of one probe: resolving, connecting, the handshake, the first bytes, plain HTTP."""
 RUNNING = (
@@ -33,7 +33,7 @@ RUNNING = (
 
 
 class Trouble(IntEnum):
-    """What stands in the way, the most telling first: it is what is reported when nodes differ."""
+    """The kind of connection failure, most informative first. The lowest is reported when nodes differ."""
 
     OTHER_CLUSTER = 0
     REFUSES_US = 1
@@ -44,7 +44,7 @@ class Trouble(IntEnum):
 
 @frozen
 class ProbeResult:
-    """The result of probing one address. `told` completes a sentence that begins with the address."""
+    """The result of probing one address. `finding` completes a sentence that begins with the address."""
 
     address: str
     trouble: Trouble
@@ -53,49 +53,51 @@ class ProbeResult:
 
 
 def explain(addresses: Sequence[str], ours: Credentials) -> DwError:
-    """The error to report when none of `addresses` answered: the reason of each, and what to do about the worst."""
+    """Probes unresponsive addresses, and returns an error with each cause and a hint for the most informative."""
     chosen = addresses[:ADDRESSES_MAX]
     with tempfile.TemporaryDirectory(prefix="dwctl-") as folder:
         pair = f"{folder}/pair.pem"
-        with open(pair, "xb", opener=_private) as stream:
+        with open(pair, "xb", opener=_open_private) as stream:
             stream.write(ours.key.rstrip() + b"\n" + ours.certificate)
         with ThreadPoolExecutor(len(chosen) or 1) as pool:
-            found = list(pool.map(lambda address: probe(address, ours, pair), chosen))
-    return _report(found)
+            results = list(pool.map(lambda address: probe(address, ours, pair), chosen))
+    return _build_error(results)
 
 
 def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
-    """Look at one port; `pair` is a file with the operator's key and certificate."""
+    """Diagnoses one address. `pair` is a file with the operator's key and certificate."""
     try:
         connected = _connect(address)
     except TimeoutError:
-        return _silent(address, "does not respond")
+        return _report_no_answer(address, "does not respond")
     except OSError as error:
         verb = "cannot be resolved" if isinstance(error, socket.gaierror) else "is unreachable"
-        return _silent(address, f"{verb}: {error.strerror or error}")
-    theirs: bytes | None = None
+        return _report_no_answer(address, f"{verb}: {error.strerror or error}")
+    peer_certificate: bytes | None = None
     try:
-        with connected, _context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as spoken:
-            theirs = spoken.getpeercert(binary_form=True)
-            wrong = _judge(address, theirs, ours)
-            if wrong is None and not spoken.recv(1):  # Python 3.11.2 raises nothing at such an end
-                wrong = _refusal(address, ConnectionError(), ours)
+        with connected, _build_tls_context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as tls:
+            peer_certificate = tls.getpeercert(binary_form=True)
+            problem = _check_certificate(address, peer_certificate, ours)
+            if problem is None and not tls.recv(1):  # Python 3.11.2 raises nothing at such an end
+                problem = _report_refusal(address, ConnectionError(), ours)
     except TimeoutError:
-        return _silent(address, "accepts connections but does not respond")
+        return _report_no_answer(address, "accepts connections but does not respond")
     except OSError as error:
-        if theirs is not None:
-            return _refusal(address, error, ours)
+        if peer_certificate is not None:
+            return _report_refusal(address, error, ours)
         why = getattr(error, "reason", None) or error.strerror
-        return _not_grpc(address) or _silent(address, f"closed the connection: {why}")
-    return wrong or _silent(address, "responds now, but dropped the request: it may be starting or overloaded")
+        return _not_grpc(address) or _report_no_answer(address, f"closed the connection: {why}")
+    return problem or _report_no_answer(
+        address, "responds now, but dropped the request: it may be starting or overloaded"
+    )
 
 
-def _silent(address: str, finding: str) -> ProbeResult:
+def _report_no_answer(address: str, finding: str) -> ProbeResult:
     return ProbeResult(address=address, trouble=Trouble.NO_ANSWER, finding=finding, hint=RUNNING)
 
 
-def _context(pair: str) -> ssl.SSLContext:
-    """Accepts any certificate, in order to say what is wrong with it: nothing is sent over such a connection."""
+def _build_tls_context(pair: str) -> ssl.SSLContext:
+    """Builds a TLS context that accepts any certificate, so that it can be inspected. No data is sent."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # nosemgrep: tls-off - see above
     context.verify_mode = ssl.CERT_NONE  # nosemgrep: tls-off - see above
@@ -104,8 +106,8 @@ def _context(pair: str) -> ssl.SSLContext:
     return context
 
 
-def _judge(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult | None:
-    """What is wrong with the certificate the other side shows."""
+def _check_certificate(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult | None:
+    """Returns the problem with the peer's certificate, or None."""
     from cryptography import x509
 
     certificate = x509.load_der_x509_certificate(theirs) if theirs else None
@@ -144,7 +146,7 @@ def _judge(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult
     )
 
 
-def _refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
+def _report_refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
     """It ended the connection at the sight of ours. grpc's servers do not say why; others send an alert."""
     reason = str(getattr(error, "reason", None) or "")
     alert = f" ({reason.replace('_', ' ').lower()})" if "ALERT" in reason else ""
@@ -163,10 +165,10 @@ _WRONG_PORT = "use the gRPC port (7400 by default), not the S3 or admin HTTP por
 
 
 def _not_grpc(address: str) -> ProbeResult | None:
-    """Whether it speaks HTTP without TLS: the S3 or the admin listener, by mistake."""
+    """Detects a plain HTTP server, such as the S3 or admin listener addressed by mistake."""
     try:
-        with _connect(address) as spoken, spoken.makefile("rb") as answer:
-            spoken.sendall(b"HEAD / HTTP/1.0\r\n\r\n")
+        with _connect(address) as connection, connection.makefile("rb") as answer:
+            connection.sendall(b"HEAD / HTTP/1.0\r\n\r\n")
             if answer.read(4) != b"HTTP":
                 return None
     except OSError:
@@ -179,9 +181,9 @@ def _not_grpc(address: str) -> ProbeResult | None:
     )
 
 
-def _report(found: Iterable[ProbeResult]) -> DwError:
-    by_worst = sorted(found, key=lambda finding: finding.trouble)
-    reasons = "".join(f"\n  {one.address} {one.finding}" for one in by_worst)
+def _build_error(results: Iterable[ProbeResult]) -> DwError:
+    by_worst = sorted(results, key=lambda finding: finding.trouble)
+    reasons = "".join(f"\n  {result.address} {result.finding}" for result in by_worst)
     if not by_worst:
         return InvalidArgument(
             "context.no_nodes", "the context has no node addresses", hint="run `dwctl context list` to see the contexts"
@@ -209,19 +211,19 @@ def _connect(address: str) -> socket.socket:
     if not port.isdecimal():
         raise OSError(f"invalid address: {address!r}")
     *others, last = _resolve(host.strip("[]"))
-    for one in others:
+    for ip in others:
         with suppress(OSError):
-            return socket.create_connection((one, int(port)), timeout=STEP_SECONDS)
+            return socket.create_connection((ip, int(port)), timeout=STEP_SECONDS)
     return socket.create_connection((last, int(port)), timeout=STEP_SECONDS)
 
 
 def _resolve(host: str) -> list[str]:
-    """The system's resolver takes no deadline, so it runs in a thread that the process does not wait for."""
+    """Resolves a host name in a daemon thread, because the system resolver has no timeout."""
     answer = Future[list[str]]()
 
     def ask() -> None:
         try:
-            answer.set_result([str(one[4][0]) for one in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
+            answer.set_result([str(info[4][0]) for info in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)])
         except (OSError, ValueError) as error:
             answer.set_exception(socket.gaierror(0, getattr(error, "strerror", "invalid host name")))
 
@@ -232,7 +234,7 @@ def _resolve(host: str) -> list[str]:
         raise socket.gaierror(0, "the name server is not responding") from None
 
 
-def _private(path: str, flags: int) -> int:
+def _open_private(path: str, flags: int) -> int:
     import os
 
     return os.open(path, flags, 0o600)

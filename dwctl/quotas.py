@@ -1,4 +1,4 @@
-"""Quotas of buckets and users: the same verb for both."""
+"""Implements the `quota` command for buckets and users."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ NoneFlag = Annotated[bool, typer.Option("--none", help="Remove the quota.")]
 
 
 def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> None:
-    """Add the verb `quota` to those of buckets or of users."""
+    """Adds the `quota` command to the bucket or user command group."""
 
     @app.command("quota", help=about, epilog=f"Example: {example}")
     def quota(
@@ -50,20 +50,20 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
                 objects=objects,
                 all_regions=all_regions,
             )
-            found = client.change(client.lifecycle.SetQuota, request)
+            info = client.change(client.lifecycle.SetQuota, request)
         else:
-            found = client.ask(
+            info = client.ask(
                 client.lifecycle.ShowQuota,
                 client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
             )
         scope = "across all regions" if all_regions else "in this cluster"
-        sink.value(as_document(found), f"{holder} {name} {scope}: {quota_words(found)}")
-        if found.uncounted_buckets:
-            sink.note(f"buckets not counted because their regions are unreachable: {found.uncounted_buckets}")
+        sink.value(as_document(info), f"{holder} {name} {scope}: {quota_words(info)}")
+        if info.uncounted_buckets:
+            sink.note(f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}")
 
 
 def ask_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:
-    """None where the node runs an earlier dwd, which knows no quotas."""
+    """Fetches a bucket's quota, or returns None if the node is too old to support quotas."""
     request = client.lifecycle_pb.ShowQuotaRequest(holder="bucket", name=name, all_regions=all_regions)
     try:
         return client.ask(client.lifecycle.ShowQuota, request)
@@ -72,7 +72,7 @@ def ask_bucket_quota(client: Client, name: str, *, all_regions: bool = False) ->
 
 
 def quota_words(found: lifecycle_pb2.QuotaInfo) -> str:
-    """Says how much is used, and of how much."""
+    """Formats the current usage against the limits."""
     size = f"of {format_bytes(found.bytes)}" if found.bytes else "(no limit)"
     objects = f"of {found.objects:,} objects" if found.objects else "objects (no limit)"
     return f"{format_bytes(found.used_bytes)} {size}, {found.used_objects:,} {objects}"

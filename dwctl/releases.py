@@ -1,4 +1,4 @@
-"""What dwctl says when the node that answers is of another release. Both go on: calls only ever gain fields."""
+"""Reports release mismatches between dwctl and a node. They are not fatal, because RPCs only gain fields."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from dwd.base.version import VERSION
 
 def mismatch(theirs: str) -> str:
     """Returns a warning if the node's release differs by more than a patch, else nothing."""
-    if not _numbers(theirs) or _numbers(theirs)[:2] == _numbers(VERSION)[:2]:
+    if not _parse_release(theirs) or _parse_release(theirs)[:2] == _parse_release(VERSION)[:2]:
         return ""
-    if _numbers(theirs) > _numbers(VERSION):
+    if _parse_release(theirs) > _parse_release(VERSION):
         return (
             f"warning: dwctl {VERSION} is older than the node (dwd {theirs}), so output may be incomplete; "
             "upgrade dwctl"
@@ -25,7 +25,7 @@ def mismatch(theirs: str) -> str:
 
 def unknown_call(theirs: str, details: str) -> VersionRefused:
     """Returns the error for a method that the node does not have."""
-    if _numbers(theirs) > _numbers(VERSION):
+    if _parse_release(theirs) > _parse_release(VERSION):
         return VersionRefused(
             "dwctl.later_daemon",
             f"dwctl {VERSION} is older than the node (dwd {theirs}), which no longer supports this request: {details}",
@@ -40,9 +40,9 @@ def unknown_call(theirs: str, details: str) -> VersionRefused:
 
 
 def is_before(theirs: str, release: str) -> bool:
-    """A node that does not tell its release is given the benefit of the doubt."""
-    return () < _numbers(theirs) < _numbers(release)
+    """Returns whether `theirs` is older than `release`. An unknown release does not count as older."""
+    return () < _parse_release(theirs) < _parse_release(release)
 
 
-def _numbers(release: str) -> tuple[int, ...]:
+def _parse_release(release: str) -> tuple[int, ...]:
     return tuple(int(number) for number in re.findall(r"\d+", release)[:3])

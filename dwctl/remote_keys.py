@@ -1,6 +1,6 @@
-"""Keys for another S3 server, found where they are on this machine: a file, standard input, the environment, a profile.
+"""Reads credentials for another S3 server from a file, standard input, the environment or an AWS profile.
 
-They are never taken as an argument, which every user of a machine can read in its list of processes.
+Secrets are never accepted as arguments, because any local user can read those in the process list.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dwd.base.user_files import read_keys, read_secret, read_text
 
 
 def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsKeys:
-    """The keys that the options name; without any, those of the environment. Raises InvalidArgument, NotFound."""
+    """Returns the keys selected by the options, or else from the environment. Raises InvalidArgument or NotFound."""
     if access_key and not secret_file:
         raise InvalidArgument(
             "remote.secret",
@@ -34,9 +34,11 @@ def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsK
         )
         return AwsKeys(access_key=access_key, secret_key=secret)
     if profile:
-        return keys_in_profile(_text(CREDENTIALS_FILE, os.environ), _text(CONFIG_FILE, os.environ), profile)
-    found = keys_in_environment(os.environ)
-    if found is None:
+        return keys_in_profile(
+            _read_aws_file(CREDENTIALS_FILE, os.environ), _read_aws_file(CONFIG_FILE, os.environ), profile
+        )
+    keys = keys_in_environment(os.environ)
+    if keys is None:
         raise InvalidArgument(
             "remote.keys",
             "no credentials were specified",
@@ -45,11 +47,11 @@ def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsK
                 "AWS_SECRET_ACCESS_KEY"
             ),
         )
-    return found
+    return keys
 
 
-def _text(place: tuple[str, str], environment: Mapping[str, str]) -> str:
-    """A file of AWS tools; empty where there is none."""
+def _read_aws_file(place: tuple[str, str], environment: Mapping[str, str]) -> str:
+    """Reads an AWS configuration file, or returns an empty string if it is missing."""
     variable, below_home = place
     path = Path(environment.get(variable) or Path.home() / below_home).expanduser()
     try:

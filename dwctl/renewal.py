@@ -1,11 +1,10 @@
-"""Renewing the operator's certificate: by itself once two thirds of its life are over or its authority is replaced, or
-when it is asked for.
+"""Renews the operator's certificate on request, after two thirds of its lifetime, or after a CA rotation.
 
-The key stays what it is, so that one file is replaced in one step: whatever breaks off, certificate and key belong
-together, and copies of the directory elsewhere go on until their own certificate ends.
+The key is reused, so only one file is replaced, atomically. Certificate and key therefore always match. Copies of the
+directory keep working until their own certificate expires.
 
-Invariants: no command fails, and none takes RENEW_SECONDS longer, because a renewal did not come about; one that
-failed is not tried again for RETRY_SECONDS.
+Invariants: a failed automatic renewal never fails a command or delays it by more than RENEW_SECONDS. It is not retried
+for RETRY_SECONDS.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ RETRY_SECONDS = 600.0
 
 
 def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
-    """Renew the certificate if two thirds of its life are over. Raises nothing."""
+    """Renews the certificate if it is due, and ignores failures."""
     try:
         credentials = read_credentials(cluster)
         if not credentials.is_due(now_unix_ms()) or _was_tried(cluster):
             return
-        _note_try(cluster)
+        _record_attempt(cluster)
         renew(client, cluster, credentials, seconds=RENEW_SECONDS)
         _tried(cluster).unlink(missing_ok=True)
     except (DwError, OSError):
@@ -45,7 +44,7 @@ def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
 def renew(
     client: AdminClient, cluster: ClusterContext, credentials: Credentials, *, seconds: float
 ) -> operators_pb2.IssuedOperator:
-    """Get a new certificate for the present key and put it in the place of the old one. Raises DwError."""
+    """Replaces the certificate with a new one for the same key. Raises DwError."""
     request = client.operators_pb.RenewOperatorRequest(certificate_request=certificate_request(credentials.key))
     issued = client.ask(client.operators.RenewOperator, request, seconds=seconds)
     learn_authorities(cluster, issued.authority)  # first: it holds what signed the certificate
@@ -54,16 +53,16 @@ def renew(
 
 
 def new_key() -> bytes:
-    """A private key in PEM, made here and never sent."""
+    """Generates a PEM private key, which never leaves this machine."""
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    made = ec.generate_private_key(getattr(ec, CURVE)())
-    return made.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    key = ec.generate_private_key(getattr(ec, CURVE)())
+    return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
 def certificate_request(key: bytes) -> bytes:
-    """A request (PEM) to sign the public key that belongs to `key`. It names nothing: the signer decides the name."""
+    """Builds a PEM certificate signing request for `key`. The signer decides the subject name."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -74,8 +73,8 @@ def certificate_request(key: bytes) -> bytes:
     if not isinstance(private, ec.EllipticCurvePrivateKey):
         raise DwError("context.key_kind", "the operator's key is not a P-256 key", hint="create a new key")
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "dwctl")])
-    made = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(private, hashes.SHA256())
-    return made.public_bytes(Encoding.PEM)
+    request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(private, hashes.SHA256())
+    return request.public_bytes(Encoding.PEM)
 
 
 def _write(path: Path, content: bytes) -> None:
@@ -94,13 +93,13 @@ def _tried(cluster: ClusterContext) -> Path:
 
 
 def _was_tried(cluster: ClusterContext) -> bool:
-    """Whether a renewal failed a moment ago; a stamp of the future, of a clock that was wrong, says nothing."""
+    """Returns whether a renewal failed recently. A timestamp in the future is ignored."""
     try:
         return 0 <= time.time() - _tried(cluster).stat().st_mtime < RETRY_SECONDS
     except OSError:
         return False
 
 
-def _note_try(cluster: ClusterContext) -> None:
-    """Raises OSError where the directory is not ours to write: then a renewal could not be kept either."""
+def _record_attempt(cluster: ClusterContext) -> None:
+    """Records a renewal attempt. Raises OSError if the directory is read-only, where renewing would be useless."""
     write_whole(_tried(cluster), "")

@@ -16,10 +16,10 @@ class EscapingConsole(Console):
         super().__init__(stderr=stderr, highlight=False, markup=False, emoji=False)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        """Is called for each part of a page. A text is escaped before it is wrapped, so that its end is not cut off."""
+        """Escapes text before rich wraps it, so that its end is not cut off."""
         if isinstance(renderable, str):
             renderable = visible_lines(renderable)
         elif isinstance(renderable, Text) and visible_lines(renderable.plain) != renderable.plain:
-            pieces = [(visible_lines(one.text), one.style) for one in renderable.render(self)]
+            pieces = [(visible_lines(segment.text), segment.style) for segment in renderable.render(self)]
             renderable = renderable.blank_copy().append_tokens(pieces)
         return super().render(renderable, options)

@@ -1,4 +1,4 @@
-"""What every command shares: options, the client opened late, JSON of messages.
+"""Provides the options, lazy client and JSON conversion that all commands share.
 
 grpc and protobuf together take a third of a second to import; they are imported when a command first connects.
 """
@@ -34,11 +34,11 @@ GROUP_MAX = (1 << 64) - 1
 GroupArgument = Annotated[int, typer.Argument(min=0, max=GROUP_MAX, help="Group number; 0 is the control group.")]
 RegionArgument = Annotated[str, typer.Argument(help="Region name, like eu.")]
 STATUS_SECONDS = 10.0
-"""For a status: the node that is asked asks all others, and waits for each a few seconds at most."""
+"""The timeout for a status call. The node queries all others and waits a few seconds for each."""
 
 
 class LazyClient:
-    """Stands for an `AdminClient`, and connects at its first use. So a verb can refuse bad input, or ask, before that.
+    """A proxy for `AdminClient` that connects on first use, so a command can validate input or prompt first.
 
     Hazard: the first use must come before the verb starts threads, and outside of any handler of DwError.
     """
@@ -52,16 +52,14 @@ class LazyClient:
 
 @contextmanager
 def admin(context: str | None, *, at: Iterable[str] = ()) -> Iterator[AdminClient]:
-    """A connected client of the chosen cluster; `at` is where its nodes may be beside what is known. Raises DwError."""
+    """Connects to the selected cluster. `at` lists extra addresses to try first. Raises DwError."""
     with connected(find_cluster(context).reached_at(at)) as client:
         yield client
 
 
 @contextmanager
 def connected(cluster: ClusterContext) -> Iterator[AdminClient]:
-    """A connected client of `cluster`; once its work is done the operator's certificate is renewed if it is time.
-    Raises DwError.
-    """
+    """Connects to `cluster`, and afterward renews the operator's certificate if it is due. Raises DwError."""
     from dwctl.client import connect
     from dwctl.renewal import renew_when_due
 
@@ -71,22 +69,27 @@ def connected(cluster: ClusterContext) -> Iterator[AdminClient]:
 
 
 def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
-    """The cluster's status; where its nodes are is remembered for a time when fewer of them answer."""
-    found = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS)
-    if not found.by_shard:
-        fill_zeros(found.usage)
-        fill_zeros(found.redundancy)
-    heard = [*(node for node in found.nodes if node.version), *(device for device in found.devices if device.path)]
-    for message in heard:
+    """Fetches the cluster's status, and saves the node addresses for use when other nodes are down."""
+    status = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS)
+    if not status.by_shard:
+        fill_zeros(status.usage)
+        fill_zeros(status.redundancy)
+    reporting = [
+        *(node for node in status.nodes if node.version),
+        *(device for device in status.devices if device.path),
+    ]
+    for message in reporting:
         fill_zeros(message)
     if client.cluster is not None:
-        nodes = (NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in found.nodes)
-        learn(client.cluster, nodes, recovery_epoch=found.recovery_epoch)
-    return found
+        nodes = (
+            NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in status.nodes
+        )
+        learn(client.cluster, nodes, recovery_epoch=status.recovery_epoch)
+    return status
 
 
 def fill_zeros(message: Message) -> None:
-    """Put zeros where an earlier daemon left them out: today what is absent is not known."""
+    """Fills in the zeros that older daemons omit, because an absent field now means unknown."""
     for field in message.DESCRIPTOR.fields:
         if field.has_presence and field.message_type is None and not message.HasField(field.name):
             setattr(message, field.name, field.default_value)

@@ -1,4 +1,4 @@
-"""Tables for people: which columns fit the terminal, how cells look; tab-separated lines where the output is piped."""
+"""Lays out tables to fit the terminal, or as tab-separated lines for pipes."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 ID_CHARS = 8
-"""Of an id, on a terminal: enough to tell nodes and devices apart. Pipes and JSON get ids whole."""
+"""The length of an abbreviated ID on a terminal. Pipes and JSON get full IDs."""
 PADDING = 3
 """Characters between two columns."""
 FOLDED_CHARS_MIN = 24
-"""Only text that is longer folds, so that no name, time or figure is broken."""
+"""Only longer text is wrapped, so that names, times and numbers stay intact."""
 NUMBERED = frozenset({"group", "shard", "epoch"})
-"""Columns whose numbers are names."""
+"""Numeric columns that hold identifiers rather than quantities."""
 COLOURS = {
     "acknowledged": "yellow",
     "active": "green",
@@ -95,12 +95,12 @@ COLOURS = {
     "waived": "yellow",
     "warning": "yellow",
 }
-"""What a state looks like; the word itself always stands there too."""
+"""The color of each state. The state's name is always printed too."""
 
 
 @frozen
 class Column:
-    """`rank` 0 always stays; where the terminal is narrow the highest ranks are left out first."""
+    """A table column. On a narrow terminal, the highest `rank` is hidden first, and rank 0 never."""
 
     name: str
     rank: int = 0
@@ -108,12 +108,12 @@ class Column:
     is_state: bool = False
     is_number: bool = False
     folded_chars: int = FOLDED_CHARS_MIN
-    """A last column wants this much before ranked ones may stay beside it."""
+    """The width that a wrapped last column needs before optional columns are shown beside it."""
 
 
 @frozen
 class Table:
-    """`columns` given as plain strings always stay. The cells of `rows` are exact: a key may hold a line break."""
+    """A titled table. Its cells are unescaped, so a key may contain a line break."""
 
     title: str
     columns: tuple[Column, ...]
@@ -125,8 +125,8 @@ Line = list[tuple[str, str]]
 
 
 def table(title: str, columns: Iterable[str | Column], rows: Iterable[Sequence[str]]) -> Table:
-    made = tuple(c if isinstance(c, Column) else Column(name=c) for c in columns)
-    return Table(title=title, columns=made, rows=tuple(tuple(row) for row in rows))
+    definitions = tuple(c if isinstance(c, Column) else Column(name=c) for c in columns)
+    return Table(title=title, columns=definitions, rows=tuple(tuple(row) for row in rows))
 
 
 def plain(found: Table) -> Iterator[str]:
@@ -137,9 +137,9 @@ def plain(found: Table) -> Iterator[str]:
 
 
 def names(found: Table) -> list[str]:
-    """Returns what each row is about: the first column that always stays and is no quantity.
+    """Returns each row's identifier, from the first required column that is not a quantity.
 
-    A device or a block comes before the node or the time beside it.
+    Device and block IDs take precedence.
     """
     staying = [i for i, column in enumerate(found.columns) if not column.rank]
     staying.sort(key=lambda i: not (found.columns[i].is_id and found.columns[i].name in {"device", "block"}))
@@ -150,7 +150,7 @@ def names(found: Table) -> list[str]:
 
 def shown(found: Table, width: int) -> tuple[int, ...]:
     """Returns the positions of the columns that a terminal of this width shows."""
-    return _chosen(found.columns, _widths(found.columns, _cells(found)), width)
+    return _select_columns(found.columns, _measure_columns(found.columns, _escape_cells(found)), width)
 
 
 def laid_out(found: Table, width: int) -> list[Line]:
@@ -159,16 +159,16 @@ def laid_out(found: Table, width: int) -> list[Line]:
     Ranked columns are left out until the rest fits. Long text folds within its own column, and only there. Where even
     that does not fit, each row becomes a block with one fact a line.
     """
-    cells = _cells(found)
-    widths = _widths(found.columns, cells)
-    chosen = _chosen(found.columns, widths, width)
-    columns, sizes = [found.columns[i] for i in chosen], _squeezed([widths[i] for i in chosen], width)
+    cells = _escape_cells(found)
+    widths = _measure_columns(found.columns, cells)
+    chosen = _select_columns(found.columns, widths, width)
+    columns, sizes = [found.columns[i] for i in chosen], _shrink_columns([widths[i] for i in chosen], width)
     if _total(sizes) > width:
-        return list(_blocks(found.columns, cells, width))
-    lines = list(_row(columns, sizes, [(column.name, "bold") for column in columns]))
+        return list(_render_blocks(found.columns, cells, width))
+    lines = list(_render_row(columns, sizes, [(column.name, "bold") for column in columns]))
     lines.append([("─" * _total(sizes), "")])
     for row in cells:
-        lines += _row(columns, sizes, [(row[i], _style(found.columns[i], row[i])) for i in chosen])
+        lines += _render_row(columns, sizes, [(row[i], _choose_style(found.columns[i], row[i])) for i in chosen])
     return lines
 
 
@@ -185,16 +185,16 @@ def when(unix_ms: int) -> str:
 
 
 def revoked(what: str) -> str:
-    """Adds what a revocation cannot reach."""
+    """Appends a warning that disconnected nodes still accept a revoked credential."""
     return f"{what}\na disconnected node still accepts it for reads that need no quorum, until it reconnects"
 
 
-def _cells(found: Table) -> list[list[str]]:
-    cut = [ID_CHARS if column.is_id else None for column in found.columns]
-    return [[visible(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in found.rows]
+def _escape_cells(source: Table) -> list[list[str]]:
+    cut = [ID_CHARS if column.is_id else None for column in source.columns]
+    return [[visible(cell)[:end] for cell, end in zip(row, cut, strict=True)] for row in source.rows]
 
 
-def _widths(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[int]:
+def _measure_columns(columns: Sequence[Column], cells: Sequence[Sequence[str]]) -> list[int]:
     return [max([len(column.name), *(columns_of(row[i]) for row in cells)]) for i, column in enumerate(columns)]
 
 
@@ -202,8 +202,8 @@ def _total(sizes: Sequence[int]) -> int:
     return sum(sizes) + PADDING * (len(sizes) - 1)
 
 
-def _chosen(columns: Sequence[Column], widths: Sequence[int], width: int) -> tuple[int, ...]:
-    """A last column that holds long text counts as folded: a reason in two lines is better than none."""
+def _select_columns(columns: Sequence[Column], widths: Sequence[int], width: int) -> tuple[int, ...]:
+    """Selects the columns that fit. A long last column counts at its wrapped width, so it wraps before it is hidden."""
     chosen = list(range(len(columns)))
     while (
         _total([*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], columns[chosen[-1]].folded_chars)]) > width
@@ -215,7 +215,7 @@ def _chosen(columns: Sequence[Column], widths: Sequence[int], width: int) -> tup
     return tuple(chosen)
 
 
-def _squeezed(widths: Sequence[int], width: int) -> list[int]:
+def _shrink_columns(widths: Sequence[int], width: int) -> list[int]:
     """Narrows the last column, then the widest ones, but none below FOLDED_CHARS_MIN."""
     sizes = list(widths)
     for i in (-1, *sorted(range(len(sizes)), key=lambda i: -sizes[i])):
@@ -223,11 +223,11 @@ def _squeezed(widths: Sequence[int], width: int) -> list[int]:
     return sizes
 
 
-def _style(column: Column, cell: str) -> str:
+def _choose_style(column: Column, cell: str) -> str:
     return COLOURS.get(cell, COLOURS.get(cell.partition(" ")[0].rstrip(",:"), "")) if column.is_state else ""
 
 
-def _row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) -> Iterator[Line]:
+def _render_row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) -> Iterator[Line]:
     parts = [folded(text, size) for (text, _), size in zip(cells, sizes, strict=True)]
     for texts in zip_longest(*parts, fillvalue=""):
         line: Line = []
@@ -243,14 +243,14 @@ def _row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) -> Iterat
         yield line
 
 
-def _blocks(columns: Sequence[Column], cells: Sequence[Sequence[str]], width: int) -> Iterator[Line]:
+def _render_blocks(columns: Sequence[Column], cells: Sequence[Sequence[str]], width: int) -> Iterator[Line]:
     labels = min(max(len(column.name) for column in columns), width // 2)
     pair, sizes = (Column(name="fact"), Column(name="value")), (labels, width - labels - PADDING)
     for number, row in enumerate(cells):
         if number:
             yield []
         for column, cell in zip(columns, row, strict=True):
-            yield from _row(pair, sizes, [(column.name, "bold"), (cell, _style(column, cell))])
+            yield from _render_row(pair, sizes, [(column.name, "bold"), (cell, _choose_style(column, cell))])
 
 
 offer_moved_names(__name__)

@@ -1,7 +1,7 @@
-"""Whom the operator's side trusts: taken over from the cluster whenever dwctl speaks to it.
+"""Keeps the context's trusted CAs in sync with the cluster.
 
-While an authority is replaced, both are trusted. A node whose copy of the truth is old must not take the newer one
-away again: only what was made before the newest that the node names can go.
+During a rotation, both CAs are trusted. A stale node must not remove the new one, so CAs newer than all that it reports
+are kept.
 """
 
 from __future__ import annotations
@@ -20,9 +20,7 @@ if TYPE_CHECKING:
 
 
 def learn_authorities(context: ClusterContext, received: bytes) -> bool:
-    """Trust the authorities (PEM) that a node of the cluster named. False when that is nothing new, or the file is not
-    ours to write: then the next call learns it.
-    """
+    """Saves the CA certificates (PEM) that a node reported. Returns False if nothing changed or saving failed."""
     try:
         present = read_keys(context.authority)
         if not received or received == present:
@@ -37,7 +35,7 @@ def learn_authorities(context: ClusterContext, received: bytes) -> bool:
 
 
 def trust_file(context: ClusterContext, file: Path) -> int:
-    """Trust the authorities in a PEM file that came from a node's host; how many. Raises InvalidArgument."""
+    """Replaces the trusted CAs with those in a PEM file, and returns their number. Raises InvalidArgument."""
     try:
         received = read_keys(file)
         merged = merge(b"", received)
@@ -54,7 +52,7 @@ def trust_file(context: ClusterContext, file: Path) -> int:
 
 
 def is_certificate_of(context: ClusterContext, authority: str) -> bool:
-    """Whether the operator's certificate is of the authority of that name, as `cluster authority show` tells it."""
+    """Returns whether the named CA, as listed by `cluster authority show`, issued the operator's certificate."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives import hashes
@@ -62,26 +60,26 @@ def is_certificate_of(context: ClusterContext, authority: str) -> bool:
     if context.token is not None:
         return False
     certificate = x509.load_pem_x509_certificate(read_keys(context.certificate))
-    for one in x509.load_pem_x509_certificates(read_keys(context.authority)):
-        if one.fingerprint(hashes.SHA256()).hex()[:16] == authority:
+    for ca in x509.load_pem_x509_certificates(read_keys(context.authority)):
+        if ca.fingerprint(hashes.SHA256()).hex()[:16] == authority:
             with suppress(ValueError, TypeError, InvalidSignature):
-                certificate.verify_directly_issued_by(one)
+                certificate.verify_directly_issued_by(ca)
                 return True
     return False
 
 
 def merge(present: bytes, received: bytes) -> bytes:
-    """What is told first, then what is present and newer than all of that. Raises ValueError for what is no PEM."""
+    """Returns the received CAs, then any present CAs that are newer. Raises ValueError for invalid PEM."""
     from cryptography import x509
 
-    named = x509.load_pem_x509_certificates(received)
-    newest = max(one.not_valid_before_utc for one in named)
-    had = x509.load_pem_x509_certificates(present) if present else []
-    kept = [one for one in had if one.not_valid_before_utc > newest]
-    return b"".join(dict.fromkeys(_pem(one) for one in (*named, *kept)))
+    reported = x509.load_pem_x509_certificates(received)
+    newest = max(ca.not_valid_before_utc for ca in reported)
+    trusted = x509.load_pem_x509_certificates(present) if present else []
+    newer = [ca for ca in trusted if ca.not_valid_before_utc > newest]
+    return b"".join(dict.fromkeys(_to_pem(ca) for ca in (*reported, *newer)))
 
 
-def _pem(certificate: x509.Certificate) -> bytes:
+def _to_pem(certificate: x509.Certificate) -> bytes:
     from cryptography.hazmat.primitives.serialization import Encoding
 
     return certificate.public_bytes(Encoding.PEM)

@@ -1,1 +1,1 @@
-"""What `dwctl runbook` does on the operator's machine: showing runs, following them, running their scripts."""
+"""Shows and follows runbook runs, and executes their scripts on the operator's machine."""

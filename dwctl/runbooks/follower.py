@@ -49,7 +49,10 @@ class Follower:
         self._heard, self._deadline = time.monotonic(), current().deadline()
 
     def follow(self) -> None:
-        """Raises as `conclude` does, and OutcomeUnknown when no node answers. An interrupt leaves the run going."""
+        """Follows the run to its end. An interrupt leaves it running.
+
+        Raises like `conclude`, or OutcomeUnknown if no node responds.
+        """
         see = f"see `dwctl runbook status {self._job} --follow{' --allow-scripts' if self._scripts else ''}`"
         while True:
             try:
@@ -68,14 +71,14 @@ class Follower:
             time.sleep(AGAIN_SECONDS)
 
     def _watch(self, client: Client) -> pb.RunbookRun:
-        asking = client.runbooks_pb.GetRunbookRunRequest
+        make_request = client.runbooks_pb.GetRunbookRunRequest
         while True:
             client.refresh_trust()  # the run may be replacing the authority
             if self._unreported is not None:
                 with suppress(Conflict):  # it has arrived before, or the step has ended without it
                     client.change(client.runbooks.ReportRunbookScript, self._unreported)
                 self._unreported = None
-            run = client.ask(client.runbooks.GetRunbookRun, asking(job=self._job, brief=True))
+            run = client.ask(client.runbooks.GetRunbookRun, make_request(job=self._job, brief=True))
             for step in run.steps:
                 self._show(run, step)
                 if step.wants == "script" and self._scripts and self._unreported is None and not run.over:
@@ -84,7 +87,7 @@ class Follower:
                     self._attend(step)
             self._heard = time.monotonic()
             if run.over:
-                return client.ask(client.runbooks.GetRunbookRun, asking(job=self._job))
+                return client.ask(client.runbooks.GetRunbookRun, make_request(job=self._job))
             if self._heard > self._deadline:
                 raise DeadlineExceeded("dwctl.timeout", "--timeout has expired")
             time.sleep(LOOK_SECONDS)
@@ -99,25 +102,25 @@ class Follower:
             page.show_step(step)
 
     def _run_script(self, client: Client, step: pb.RunbookStep) -> None:
-        word = client.runbooks_pb.RunbookWord(job=self._job, step=step.step)
+        report = client.runbooks_pb.RunbookWord(job=self._job, step=step.step)
         try:
-            given = client.change(client.runbooks.ClaimRunbookScript, word)
+            claim = client.change(client.runbooks.ClaimRunbookScript, report)
         except Conflict:  # another terminal of the starter was faster, or the run is paused
             return
-        word.attempt = given.attempt
+        report.attempt = claim.attempt
         chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}
         try:
             with interruptible():
                 cancelled = partial(self._is_cancelled, client, step.step)
-                ended = run_script(given.script, {**chosen, **given.environment}, given.seconds, cancelled)
+                result = run_script(claim.script, {**chosen, **claim.environment}, claim.seconds, cancelled)
         except KeyboardInterrupt:
             with suppress(DwError):  # the step can be answered all the same
-                client.change(client.runbooks.AbandonRunbookScript, word)
+                client.change(client.runbooks.AbandonRunbookScript, report)
             raise
-        if ended:
-            code, member = ended
-            word.negative, word.text = bool(code), f"{member}\nexit code {code}" if code else member
-            self._unreported = word
+        if result:
+            code, output = result
+            report.negative, report.text = bool(code), f"{output}\nexit code {code}" if code else output
+            self._unreported = report
 
     def _is_cancelled(self, client: Client, path: str) -> bool:
         """Checks the step, because a cancelled run still runs undo scripts. A script continues if no node answers."""
@@ -125,12 +128,12 @@ class Follower:
         def ask(node: Client) -> bool:
             request = node.runbooks_pb.GetRunbookRunRequest(job=self._job, brief=True)
             run = node.ask(node.runbooks.GetRunbookRun, request, seconds=ASK_SECONDS)
-            return run.over or any(one.step == path and one.state == "abandoned" for one in run.steps)
+            return run.over or any(step.step == path and step.state == "abandoned" for step in run.steps)
 
         with suppress(DwError):
             return ask(client)
-        with suppress(DwError), admin(self._context) as other:
-            return ask(other)
+        with suppress(DwError), admin(self._context) as fallback:
+            return ask(fallback)
         return False
 
 

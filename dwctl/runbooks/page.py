@@ -22,10 +22,10 @@ _COLOURS = {"done": "green", "planned": "cyan", "skipped": "dim", "failed": "red
 
 def document(run: pb.RunbookRun) -> dict[str, Any]:
     """Returns the run for scripts, with inputs and outputs as values."""
-    found = as_document(run)
-    for step in found["steps"]:
+    fields = as_document(run)
+    for step in fields["steps"]:
         step |= {name: json.loads(step.pop(f"{name}_json") or "null") for name in ("input", "output")}
-    return found
+    return fields
 
 
 def show_head(run: pb.RunbookRun) -> None:
@@ -48,15 +48,15 @@ def show_step(step: pb.RunbookStep) -> None:
     if step.text:  # it holds parameters and keys, which Markdown would alter
         print_line(indent(step.text.strip(), " " * MARGIN))
     lines = [
-        f"{one.by}, {when(one.unix_ms)}: {'' if one.agrees else 'no. '}{one.text or ('ok' if one.agrees else '')}"
-        for one in step.replies
+        f"{reply.by}, {when(reply.unix_ms)}: {'' if reply.agrees else 'no. '}{reply.text or ('ok' if reply.agrees else '')}"
+        for reply in step.replies
     ]
     for line in filter(None, (*(f"earlier: {why}" for why in step.earlier), *lines, step.error, step.next)):
         print_line(indent(line, " " * MARGIN))
 
 
 def show_markdown(text: str) -> None:
-    """Shows the description of a runbook, into which nothing is filled."""
+    """Renders a runbook's description as Markdown. It contains no substituted parameters."""
     if text and sys.stdout.isatty():
         from rich.markdown import Markdown
 

@@ -1,4 +1,4 @@
-"""A development cluster that lives for one run, and the people whom that run asks."""
+"""Tests a runbook on a temporary development cluster, with automatic approvals and prepared answers."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Trial:
             raise InvalidArgument("runbook.no_answer", f"{name} needs an answer", hint=f"pass --answer {name}=TEXT")
 
     def dwctl(self, *words: str) -> None:
-        """Raises DwError."""
+        """Runs a dwctl command against the test cluster. Raises DwError."""
         environment = {**os.environ, "XDG_CONFIG_HOME": str(self._root), "DWCTL_CLUSTER": self.context}
         command = [sys.executable, "-m", PROGRAM, *words]
         try:
@@ -56,10 +56,10 @@ class Trial:
 def trial(*, nodes: int, regions: str, answers: Mapping[str, str]) -> Iterator[Trial]:
     """Starts the cluster, and removes it however the block ends."""
     with interruptible(), tempfile.TemporaryDirectory(prefix="dwd-runbook-") as root:
-        made = Trial(Path(root), answers)
+        scratch = Trial(Path(root), answers)
         try:
-            made.dwctl("dev", "up", "--nodes", str(nodes), "--regions", regions, "--dir", made.context)
-            yield made
+            scratch.dwctl("dev", "up", "--nodes", str(nodes), "--regions", regions, "--dir", scratch.context)
+            yield scratch
         finally:
-            if any(Path(made.context).glob("*.json")):
-                made.dwctl("dev", "down", "--dir", made.context)
+            if any(Path(scratch.context).glob("*.json")):
+                scratch.dwctl("dev", "down", "--dir", scratch.context)

@@ -1,4 +1,4 @@
-"""Figures in few characters and of steady width, each with the value that it sorts by."""
+"""Formats numbers as compact table cells, each with a sort value."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def count(value: float | None, *, alarming: bool = False) -> Cell:
     """Renders "7", "0.5", "1234" or "12.3k". With `alarming` anything but zero is red."""
     if value is None:
         return UNKNOWN
-    text = f"{value:.1f}".removesuffix(".0") if value < 10 else _scaled(value, 1000, " kMGT", plain_below=10_000)
+    text = f"{value:.1f}".removesuffix(".0") if value < 10 else _format_scaled(value, 1000, " kMGT", plain_below=10_000)
     return Cell(text, "dim" if not value else "red" if alarming else "", value)
 
 
@@ -44,7 +44,7 @@ def size(value: float | None) -> Cell:
     """Renders bytes in binary units: "512", "1.5K", "118M"."""
     if value is None:
         return UNKNOWN
-    return Cell(_scaled(value, 1024, " KMGTP", plain_below=1000), "" if value else "dim", value)
+    return Cell(_format_scaled(value, 1024, " KMGTP", plain_below=1000), "" if value else "dim", value)
 
 
 def seconds(value: float | None, *, slow: float | None = None) -> Cell:
@@ -77,10 +77,12 @@ def sparkline(values: Iterable[float], cells: int, *, top: float | None = None) 
     shown = list(values)[-cells:] if cells > 0 else []
     highest = top or max(shown, default=0.0)
     steps = len(LEVELS) - 1
-    return "".join(LEVELS[max(1, round(steps * min(1, one / highest))) if one else 0] for one in shown).rjust(cells)
+    return "".join(LEVELS[max(1, round(steps * min(1, value / highest))) if value else 0] for value in shown).rjust(
+        cells
+    )
 
 
-def _scaled(value: float, base: int, units: str, *, plain_below: int) -> str:
+def _format_scaled(value: float, base: int, units: str, *, plain_below: int) -> str:
     if value < plain_below - 0.5:
         return f"{value:.0f}"
     power = 1

@@ -23,9 +23,9 @@ SPARKLINE_CELLS_MIN = 8
 
 
 def head(found: diagnosis_pb2.Overview, rates: Rates, width: int, *, reasons_max: int) -> list[Line]:
-    lines = [_title(found, width), *_traffic(rates, width), _healing(found)]
+    lines = [_render_title(found, width), *_render_traffic(rates, width), _render_healing(found)]
     if found.status.regions:
-        lines.append([_label("regions"), (found.status.regions, "")])
+        lines.append([_render_label("regions"), (found.status.regions, "")])
     reasons = [*found.status.reasons, *found.heal.alarms]
     for number, reason in enumerate(reasons[:reasons_max], 1):
         more = len(reasons) - number if number == reasons_max else 0
@@ -34,18 +34,21 @@ def head(found: diagnosis_pb2.Overview, rates: Rates, width: int, *, reasons_max
 
 
 def sentences(found: diagnosis_pb2.Overview, rates: Rates) -> list[str]:
-    """Returns the same for a pipe, where nothing is drawn and nothing is cut."""
+    """Returns the header as plain, untruncated lines for piped output."""
     status = found.status
-    figures = (" ".join("".join(text for text, _ in line).split()) for line in (*_traffic(rates, 0), _healing(found)))
+    figures = (
+        " ".join("".join(text for text, _ in line).split())
+        for line in (*_render_traffic(rates, 0), _render_healing(found))
+    )
     texts = (status_page.title(status), status_page.usage_line(status), *figures, *status.reasons, *found.heal.alarms)
     return [visible(line) for line in texts]
 
 
-def _title(found: diagnosis_pb2.Overview, width: int) -> Line:
-    status = found.status
+def _render_title(overview: diagnosis_pb2.Overview, width: int) -> Line:
+    status = overview.status
     up = sum(node.state == "up" for node in status.nodes)
     usage = status.usage
-    held = (
+    stored = (
         f"{counted(usage.objects, 'object', commas=True)}, {format_bytes(usage.bytes)}"
         if usage.HasField("objects")
         else ""
@@ -56,41 +59,43 @@ def _title(found: diagnosis_pb2.Overview, width: int) -> Line:
         (f"   {up}/{len(status.nodes)} nodes", "" if up == len(status.nodes) else "yellow"),
     ]
     right: Line = [(f"{clock_time(status.now_unix_ms)} ", "dim")]
-    if width_of_line([*left, *right]) + len(held) + 4 <= width:
-        left.append((f"   {held}", ""))
+    if width_of_line([*left, *right]) + len(stored) + 4 <= width:
+        left.append((f"   {stored}", ""))
     return spread(left, right, width) if width_of_line([*left, *right]) < width else left
 
 
-def _traffic(rates: Rates, width: int) -> list[Line]:
+def _render_traffic(rates: Rates, width: int) -> list[Line]:
     flow = rates.total or Flow()
     known = rates.total is not None
     requests = [
-        *_figure("", cells.count(flow.requests if known else None), "/s"),
-        *_figure("in", cells.size(flow.received if known else None), "/s"),
-        *_figure("out", cells.size(flow.sent if known else None), "/s"),
-        *(_figure("5xx", cells.count(flow.failed, alarming=True), "/s") if flow.failed else ()),
+        *_render_figure("", cells.count(flow.requests if known else None), "/s"),
+        *_render_figure("in", cells.size(flow.received if known else None), "/s"),
+        *_render_figure("out", cells.size(flow.sent if known else None), "/s"),
+        *(_render_figure("5xx", cells.count(flow.failed, alarming=True), "/s") if flow.failed else ()),
     ]
-    latency = [piece for n in (50, 90, 99) for piece in _figure(f"p{n}", cells.seconds(flow.percentile(n / 100)))]
+    latency = [
+        piece for n in (50, 90, 99) for piece in _render_figure(f"p{n}", cells.seconds(flow.percentile(n / 100)))
+    ]
     lines: list[Line] = []
     for position, (name, figures, style) in enumerate(
         (("requests", requests, "cyan"), ("latency", latency, "magenta"))
     ):
-        line = [_label(name), *figures[:-1]]
+        line = [_render_label(name), *figures[:-1]]
         room = min(HISTORY_MAX, width - max(FIGURES_CHARS, width_of_line(line) + 1) - 1)
-        drawn = cells.sparkline((one[position] for one in rates.history), room)
+        drawn = cells.sparkline((sample[position] for sample in rates.history), room)
         lines.append(spread(line, [(f"{drawn} ", style)], width) if room >= SPARKLINE_CELLS_MIN else line)
     return lines
 
 
-def _healing(found: diagnosis_pb2.Overview) -> Line:
-    heal = found.heal
+def _render_healing(overview: diagnosis_pb2.Overview) -> Line:
+    heal = overview.heal
     fine = heal.HasField("degraded") and not heal.degraded and not heal.todo_bytes
-    return [_label("heal"), (heal_page.title(heal), "red" if heal.violated else "" if fine else "yellow")]
+    return [_render_label("heal"), (heal_page.title(heal), "red" if heal.violated else "" if fine else "yellow")]
 
 
-def _label(name: str) -> tuple[str, str]:
+def _render_label(name: str) -> tuple[str, str]:
     return f" {name:<{LABEL_CHARS}}", "dim"
 
 
-def _figure(name: str, cell: cells.Cell, unit: str = "") -> Line:
+def _render_figure(name: str, cell: cells.Cell, unit: str = "") -> Line:
     return [(f"{name} " if name else "", "dim"), (cell.text, cell.style or "bold"), (unit, "dim"), ("   ", "")]

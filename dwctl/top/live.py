@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
 
 LATE_SECONDS = 3.0
-"""An answer may be so much later than its interval: the node that is asked waits two seconds for a silent one."""
+"""The grace period before data counts as stale. The polled node waits two seconds for unresponsive peers."""
 
 
 class Poller:
@@ -34,7 +34,7 @@ class Poller:
         threading.Thread(target=self._run, args=(answers, screen), name="asker", daemon=True).start()
 
     def take(self) -> diagnosis_pb2.Overview | DwError | None:
-        """Returns what came since the last call. Raises what ended the answers."""
+        """Returns the newest unread response, or None. Re-raises any error that stopped the polling thread."""
         if self._failure is not None:
             raise self._failure
         return self._newest.pop() if self._newest else None
@@ -50,17 +50,17 @@ class Poller:
 
 
 def picture_of(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
-    """Feeds `rates`, and makes the panels."""
+    """Updates `rates` with the overview and builds the panels."""
     rates.take(found)
     return Picture(found=found, rates=rates, panels=panels(found, rates))
 
 
 def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interval_seconds: float) -> None:
-    """Shows the answers until the person quits. The screen is taken only once there is a first one."""
+    """Runs the live view until the user quits. It takes over the screen only after the first response."""
     first = next(answers)
     if isinstance(first, DwError):
         raise first
-    picture, heard, error = picture_of(first, Rates()), time.monotonic(), ""
+    picture, last_reply, error = picture_of(first, Rates()), time.monotonic(), ""
     with Screen() as screen, suppress(EOFError):
         poller = Poller(answers, screen)
         while not view.done:
@@ -68,12 +68,12 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
             if isinstance(answer, DwError):
                 error = f", trying other nodes: {answer.message}"
             elif answer is not None:
-                picture, heard, error = picture_of(answer, picture.rates), time.monotonic(), ""
-            age = time.monotonic() - heard
-            patience = interval_seconds + LATE_SECONDS - age
-            trouble = f"out of date for {age:.0f} s{error}" if error or patience <= 0 else ""
+                picture, last_reply, error = picture_of(answer, picture.rates), time.monotonic(), ""
+            age = time.monotonic() - last_reply
+            seconds_left = interval_seconds + LATE_SECONDS - age
+            trouble = f"out of date for {age:.0f} s{error}" if error or seconds_left <= 0 else ""
             screen.draw(page(replace(picture, trouble=trouble), view, *screen.size()))
-            for key in screen.wait(1.0 if trouble else patience):
+            for key in screen.wait(1.0 if trouble else seconds_left):
                 view.press(key, picture.panels)
 
 

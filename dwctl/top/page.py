@@ -1,4 +1,4 @@
-"""Lays the head, the panels and the line of keys out on a screen of any size."""
+"""Lays out the header, panels and key hints for any screen size."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ AIRY_LINES = 36
 """From this height on, an empty line stands above each panel."""
 FIGURE_CHARS = 16
 TURNS = {"nodes": 5, "shards": 2, "jobs": 2, "alerts": 2}
-"""The rows that a panel gets in each round of sharing out the screen. Other panels get one."""
+"""The rows that a panel gets per round when screen space is allocated. The default is one."""
 HINTS = (
     ("q", "quit"),
     ("?", "keys"),
@@ -37,7 +37,7 @@ HINTS = (
 
 @frozen
 class Picture:
-    """What is known. `trouble` says why it is not up to date."""
+    """The data to display. `trouble` explains why it is out of date, if it is."""
 
     found: diagnosis_pb2.Overview
     rates: Rates
@@ -52,13 +52,13 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
         lines[0] = spread([(f" {picture.trouble}", "bold red reverse")], [], width, fill=(" ", "red reverse"))
     room = max(0, height - 1 - len(lines))
     if view.helping:
-        lines += _sheet("keys", KEYS, view, width, room)
+        lines += _render_fields("keys", KEYS, view, width, room)
     elif view.opened:
         lines += _opened(picture.panels[view.focus], view, width, room)
     else:
-        lines += _panels(picture.panels, view, width, room, airy=height >= AIRY_LINES)
+        lines += _render_panels(picture.panels, view, width, room, airy=height >= AIRY_LINES)
     body = (lines + [[]] * height)[: max(0, height - 1)]
-    return [cut(line, width) for line in (*body, _footer(view, width))][:height]
+    return [cut(line, width) for line in (*body, _render_footer(view, width))][:height]
 
 
 def still(picture: Picture, view: View, width: int) -> list[Line]:
@@ -71,27 +71,29 @@ def below(lines: list[Line], panels: Sequence[Panel], view: View, width: int) ->
     """Returns the lines, and below them every row of the panels."""
     for number, panel in enumerate(panels):
         rows = view.rows(panel)
-        lines += [[], *_panel(number, panel, rows, view, width, len(rows), live=False)]
+        lines += [[], *_render_panel(number, panel, rows, view, width, len(rows), live=False)]
     return [cut(line, width) for line in lines]
 
 
-def _panels(panels: Sequence[Panel], view: View, width: int, room: int, *, airy: bool) -> Iterator[Line]:
+def _render_panels(panels: Sequence[Panel], view: View, width: int, room: int, *, airy: bool) -> Iterator[Line]:
     rows = {number: view.rows(panel) for number, panel in enumerate(panels) if number == view.focus or not view.zoomed}
-    given: dict[int, int] = {}
-    for number in sorted(rows, key=lambda one: one != view.focus):
+    allotted: dict[int, int] = {}
+    for number in sorted(rows, key=lambda index: index != view.focus):
         least = airy + 1 + (panels[number].headed + 1 if rows[number] else 0)
         if least <= room:
-            given[number], room = min(1, len(rows[number])), room - least
-    while room and (wanting := [number for number in sorted(given) if given[number] < len(rows[number])]):
+            allotted[number], room = min(1, len(rows[number])), room - least
+    while room and (wanting := [number for number in sorted(allotted) if allotted[number] < len(rows[number])]):
         for number in wanting:
-            more = min(room, TURNS.get(panels[number].name, 1), len(rows[number]) - given[number])
-            given[number], room = given[number] + more, room - more
-    for number in sorted(given):
+            more = min(room, TURNS.get(panels[number].name, 1), len(rows[number]) - allotted[number])
+            allotted[number], room = allotted[number] + more, room - more
+    for number in sorted(allotted):
         yield from [[]] * airy
-        yield from _panel(number, panels[number], rows[number], view, width, given[number], live=True)
+        yield from _render_panel(number, panels[number], rows[number], view, width, allotted[number], live=True)
 
 
-def _panel(number: int, panel: Panel, rows: list[Row], view: View, width: int, count: int, *, live: bool) -> list[Line]:
+def _render_panel(
+    number: int, panel: Panel, rows: list[Row], view: View, width: int, count: int, *, live: bool
+) -> list[Line]:
     focused = live and number == view.focus
     position = view.position(panel, rows) if focused else 0
     first = max(0, min(position - count // 2, len(rows) - count))
@@ -99,15 +101,19 @@ def _panel(number: int, panel: Panel, rows: list[Row], view: View, width: int, c
     column, descending = view.sorting(panel)
     summary = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
     sorting = f"by {panel.columns[column].name} {'↓' if descending else '↑'}" if focused and rows else ""
-    lines = [_rule(f"{number + 1} {panel.name}" if live else panel.name, summary, sorting, width, focused=focused)]
+    lines = [
+        _render_rule(f"{number + 1} {panel.name}" if live else panel.name, summary, sorting, width, focused=focused)
+    ]
     if not on_screen:
         return lines
     sizes = _sizes(panel, on_screen, width - 2, keep=column)
     if panel.headed:
-        names = [(one.name, "bold cyan" if focused and i == column else "dim") for i, one in enumerate(panel.columns)]
-        lines.append([(" ", ""), *_cells(panel, sizes, names)])
+        names = [
+            (heading.name, "bold cyan" if focused and i == column else "dim") for i, heading in enumerate(panel.columns)
+        ]
+        lines.append([(" ", ""), *_align_cells(panel, sizes, names)])
     for place, row in enumerate(on_screen, first):
-        line = _cells(panel, sizes, [(visible(cell.text), cell.style) for cell in row.cells])
+        line = _align_cells(panel, sizes, [(visible(cell.text), cell.style) for cell in row.cells])
         if focused and place == position:
             text = "".join(text for text, _ in line)
             lines.append(spread([(f">{text}", "reverse")], [], width, fill=(" ", "reverse")))
@@ -126,12 +132,12 @@ def _sizes(panel: Panel, rows: Sequence[Row], width: int, *, keep: int) -> dict[
         )
         for i, column in enumerate(panel.columns)
     ]
-    columns = tuple(Column(name="", rank=0 if i == keep else one.rank) for i, one in enumerate(panel.columns))
+    columns = tuple(Column(name="", rank=0 if i == keep else column.rank) for i, column in enumerate(panel.columns))
     sketch = Table(title=panel.name, columns=columns, rows=(tuple("x" * size for size in widths),))
     return {i: widths[i] for i in shown(sketch, width)}
 
 
-def _cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
+def _align_cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
     line: Line = []
     for i, size in sizes.items():
         text, style = cells[i]
@@ -141,7 +147,7 @@ def _cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
     return line[:-1]
 
 
-def _rule(title: str, text: str, remark: str, width: int, *, focused: bool) -> Line:
+def _render_rule(title: str, text: str, remark: str, width: int, *, focused: bool) -> Line:
     style = "cyan" if focused else "dim"
     left: Line = [("─ ", style), (title, "bold cyan" if focused else "bold"), (f" · {text} " if text else " ", "dim")]
     right: Line = [(f" {remark} ", "dim"), ("─", style)] if remark else []
@@ -149,20 +155,20 @@ def _rule(title: str, text: str, remark: str, width: int, *, focused: bool) -> L
 
 
 def _opened(panel: Panel, view: View, width: int, room: int) -> list[Line]:
-    row = next((one for one in panel.rows if one.key == view.cursor.get(panel.name)), None)
+    row = next((candidate for candidate in panel.rows if candidate.key == view.cursor.get(panel.name)), None)
     if row is None:
-        return _sheet(panel.name, [("gone", "This row no longer exists.")], view, width, room)
+        return _render_fields(panel.name, [("gone", "This row no longer exists.")], view, width, room)
     pairs = list(zip(panel.columns, row.cells, strict=True))[1:]
-    words = [(one.name, cell.text.strip()) for one, cell in pairs if not one.is_number]
-    figures = [f"{one.name} {cell.text}".ljust(FIGURE_CHARS) for one, cell in pairs if one.is_number]
+    words = [(column.name, cell.text.strip()) for column, cell in pairs if not column.is_number]
+    figures = [f"{column.name} {cell.text}".ljust(FIGURE_CHARS) for column, cell in pairs if column.is_number]
     across = max(1, width * 2 // 3 // FIGURE_CHARS)
     grid = [("" if n else "figures", "".join(figures[n : n + across]).rstrip()) for n in range(0, len(figures), across)]
     facts = [*words, *grid, *row.details()]
-    return _sheet(f"{panel.columns[0].name} {row.cells[0].text}", facts, view, width, room)
+    return _render_fields(f"{panel.columns[0].name} {row.cells[0].text}", facts, view, width, room)
 
 
-def _sheet(title: str, facts: Sequence[tuple[str, str]], view: View, width: int, room: int) -> list[Line]:
-    """Shows named facts, one below the other. It also keeps the view from scrolling past their end."""
+def _render_fields(title: str, facts: Sequence[tuple[str, str]], view: View, width: int, room: int) -> list[Line]:
+    """Renders a list of labeled values, and clamps the view's scroll position to its length."""
     labels = min(max(len(name) for name, _ in facts), width // 3)
     lines: list[Line] = []
     for name, text in facts:
@@ -171,10 +177,10 @@ def _sheet(title: str, facts: Sequence[tuple[str, str]], view: View, width: int,
             lines.append([(" ", ""), *label, (" " * PADDING, ""), (part, "")])
     view.scrolled = max(0, min(view.scrolled, len(lines) - (room - 1)))
     more = "more ↓" if view.scrolled + room - 1 < len(lines) else ""
-    return [_rule(title, "", more, width, focused=True), *lines[view.scrolled :]][:room]
+    return [_render_rule(title, "", more, width, focused=True), *lines[view.scrolled :]][:room]
 
 
-def _footer(view: View, width: int) -> Line:
+def _render_footer(view: View, width: int) -> Line:
     if view.typing:
         return [
             (" filter: ", "bold cyan"),

@@ -26,7 +26,7 @@ SLOW_LOOP_SECONDS = 0.1
 SLOW_SYNC_SECONDS = 0.05
 CLOCK_SECONDS = 0.25
 DRAWN = frozenset({"requests", "pressure", "share", "progress"})
-"""These columns draw what another one says in figures."""
+"""The graphical columns, which repeat a numeric column as a bar or sparkline."""
 _GROUP_STATES = {
     "working": Cell("working", "green"),
     "asleep": Cell("asleep", "dim"),
@@ -49,7 +49,7 @@ class Row:
 
 @frozen
 class Panel:
-    """`order` is the column that sorts until another is chosen. Rows that explain themselves are not `headed`."""
+    """A table on the screen. `order` is the default sort column, and `headed` enables column headers."""
 
     name: str
     columns: tuple[Column, ...]
@@ -59,9 +59,11 @@ class Panel:
 
 
 def as_table(panel: Panel, rows: Iterable[Row]) -> Table:
-    """Returns the rows for a pipe, which gets no drawings."""
-    kept = [position for position, column in enumerate(panel.columns) if column.name not in DRAWN]
-    return table(panel.name, (panel.columns[i] for i in kept), ([row.cells[i].text for i in kept] for row in rows))
+    """Converts a panel to a table for piped output, without its graphical columns."""
+    positions = [position for position, column in enumerate(panel.columns) if column.name not in DRAWN]
+    return table(
+        panel.name, (panel.columns[i] for i in positions), ([row.cells[i].text for i in positions] for row in rows)
+    )
 
 
 def figure_column(name: str, rank: int) -> Column:
@@ -121,13 +123,13 @@ EVENT_COLUMNS = (
 def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
     names = {node.id: node.name or node.id for node in found.status.nodes}
     loads = {shard.group: shard for shard in found.shards}
-    shards = tuple(_shard(group, loads.get(group.group), names) for group in found.status.groups)
-    alerts = tuple(_alert(place, one, found.status.now_unix_ms) for place, one in enumerate(found.alerts))
+    shards = tuple(_build_shard_row(group, loads.get(group.group), names) for group in found.status.groups)
+    alerts = tuple(_build_alert_row(place, alert, found.status.now_unix_ms) for place, alert in enumerate(found.alerts))
     return (
-        Panel(name="nodes", columns=NODE_COLUMNS, rows=tuple(_nodes(found.status, rates))),
+        Panel(name="nodes", columns=NODE_COLUMNS, rows=tuple(_build_node_rows(found.status, rates))),
         Panel(name="shards", columns=SHARD_COLUMNS, rows=shards, order=3),
-        Panel(name="traffic", columns=TRAFFIC_COLUMNS, rows=tuple(_operations(rates)), order=1),
-        Panel(name="jobs", columns=JOB_COLUMNS, rows=tuple(map(_job, found.jobs)), headed=False),
+        Panel(name="traffic", columns=TRAFFIC_COLUMNS, rows=tuple(_build_operation_rows(rates)), order=1),
+        Panel(name="jobs", columns=JOB_COLUMNS, rows=tuple(map(_build_job_row, found.jobs)), headed=False),
         Panel(name="alerts", columns=ALERT_COLUMNS, rows=alerts, headed=False),
         Panel(
             name="events", columns=EVENT_COLUMNS, rows=tuple(starmap(event_row, enumerate(found.events))), headed=False
@@ -135,22 +137,22 @@ def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
     )
 
 
-def _nodes(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iterator[Row]:
+def _build_node_rows(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iterator[Row]:
     leads = Counter(group.leader for group in status.groups)
     behind: dict[str, int] = {}
     for group in status.groups:
-        for node_id, entries in _behind(group).items():
+        for node_id, entries in _compute_lag(group).items():
             behind[node_id] = max(behind.get(node_id, 0), entries)
     devices: dict[str, list[admin_pb2.DeviceInfo]] = {}
     for device in status.devices:
         devices.setdefault(device.node, []).append(device)
-    busiest = max((max(list(one)[-HISTORY_CELLS:]) for one in rates.node_history.values()), default=0.0)
+    busiest = max((max(list(history)[-HISTORY_CELLS:]) for history in rates.node_history.values()), default=0.0)
     for node in status.nodes:
         up, own = node.state == "up", [device for device in devices.get(node.id, []) if device.total_bytes]
         drawn = cells.sparkline(rates.node_history.get(node.id, ()), HISTORY_CELLS, top=busiest)
         row = (
-            *(Cell(node.name or node.id, "bold"), _node_state(node), Cell(node.zone or "-")),
-            *_flow(rates.nodes.get(node.id)),
+            *(Cell(node.name or node.id, "bold"), _render_node_state(node), Cell(node.zone or "-")),
+            *_render_traffic(rates.nodes.get(node.id)),
             cells.share(rates.cores.get(node.id)),
             cells.size(node.memory_bytes + node.child_memory_bytes if up else None),
             cells.seconds(node.loop_lag_seconds if up else None, slow=SLOW_LOOP_SECONDS),
@@ -162,10 +164,10 @@ def _nodes(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iterator[Row]:
             cells.share(max((1 - device.free_bytes / device.total_bytes for device in own), default=None)),
             *(Cell(node.version or "-", "dim"), Cell(drawn, "cyan")),
         )
-        yield Row(key=node.id, cells=row, details=partial(_node_details, node, devices.get(node.id, [])))
+        yield Row(key=node.id, cells=row, details=partial(_describe_node, node, devices.get(node.id, [])))
 
 
-def _node_state(node: admin_pb2.NodeInfo) -> Cell:
+def _render_node_state(node: admin_pb2.NodeInfo) -> Cell:
     if node.state != "up":
         return cells.state(node.state)
     if node.full:
@@ -177,7 +179,7 @@ def _node_state(node: admin_pb2.NodeInfo) -> Cell:
     return cells.state("up")
 
 
-def _flow(flow: Flow | None) -> tuple[Cell, ...]:
+def _render_traffic(flow: Flow | None) -> tuple[Cell, ...]:
     if flow is None:
         return (UNKNOWN,) * 6
     return (
@@ -187,7 +189,7 @@ def _flow(flow: Flow | None) -> tuple[Cell, ...]:
     )
 
 
-def _node_details(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceInfo]) -> Facts:
+def _describe_node(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceInfo]) -> Facts:
     yield from (("gRPC", node.grpc), ("S3", node.s3), ("admin", node.admin))
     if node.HasField("uptime_seconds"):
         yield "uptime", format_duration(node.uptime_seconds)
@@ -200,34 +202,36 @@ def _node_details(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceIn
     yield "see", f"dwctl why {node.name or node.id}"
 
 
-def _behind(group: admin_pb2.GroupInfo) -> dict[str, int]:
+def _compute_lag(group: admin_pb2.GroupInfo) -> dict[str, int]:
     """Counts the committed entries that each member lacks. Only a leader knows that."""
     if not any(member.state == "leader" for member in group.members):
         return {}
-    return {one.node: 0 if one.leader else max(0, group.commit_index - one.match_index) for one in group.members}
+    return {peer.node: 0 if peer.leader else max(0, group.commit_index - peer.match_index) for peer in group.members}
 
 
-def _shard(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | None, names: Mapping[str, str]) -> Row:
-    """Control and the audit trail have rows too, without load or size."""
+def _build_shard_row(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | None, names: Mapping[str, str]) -> Row:
+    """Builds a Raft group's row. The control and audit groups have no load or size."""
     state = _GROUP_STATES.get(group_state(group), Cell("degraded", "yellow"))
     if shard is not None and shard.job and group.leader:
         state = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")
-    voters = sorted((names.get(one.node, one.node) for one in group.members if one.role == "voter"), key=natural)
+    voters = sorted(
+        (names.get(member.node, member.node) for member in group.members if member.role == "voter"), key=natural
+    )
     row = (
         *(
             Cell(str(group.group) if group_kind(group.group) == "shard" else group_kind(group.group), "bold"),
             state,
             Cell(names.get(group.leader, "-")),
         ),
-        *_load(shard),
-        cells.count(max(_behind(group).values(), default=None)),
+        *_render_load(shard),
+        cells.count(max(_compute_lag(group).values(), default=None)),
         *(cells.count(group.term), cells.size(group.log_bytes), Cell(" ".join(voters), "dim")),
         Cell("-" if shard is None else f"{shard.start or 'first'} → {shard.end or 'last'}", "dim"),
     )
-    return Row(key=str(group.group), cells=row, details=partial(_shard_details, group, names))
+    return Row(key=str(group.group), cells=row, details=partial(_describe_shard, group, names))
 
 
-def _load(shard: shards_pb2.ShardInfo | None) -> tuple[Cell, ...]:
+def _render_load(shard: shards_pb2.ShardInfo | None) -> tuple[Cell, ...]:
     if shard is None or not shard.leader:
         return (UNKNOWN,) * 8
     load = shard.load
@@ -237,8 +241,8 @@ def _load(shard: shards_pb2.ShardInfo | None) -> tuple[Cell, ...]:
     )
 
 
-def _shard_details(group: admin_pb2.GroupInfo, names: Mapping[str, str]) -> Facts:
-    behind = _behind(group)
+def _describe_shard(group: admin_pb2.GroupInfo, names: Mapping[str, str]) -> Facts:
+    behind = _compute_lag(group)
     if group.alarm or group.quarantined:
         yield "trouble", group.alarm or group.quarantined
     for member in group.members:
@@ -251,7 +255,7 @@ def _shard_details(group: admin_pb2.GroupInfo, names: Mapping[str, str]) -> Fact
     yield "see", f"dwctl shard show {group.group}" if group.group else "dwctl raft status 0"
 
 
-def _operations(rates: Rates) -> Iterator[Row]:
+def _build_operation_rows(rates: Rates) -> Iterator[Row]:
     total = rates.total.requests if rates.total else 0.0
     for name, flow in sorted(rates.operations.items()):
         row = (
@@ -260,10 +264,10 @@ def _operations(rates: Rates) -> Iterator[Row]:
             *(cells.seconds(flow.percentile(part)) for part in (0.5, 0.9, 0.99)),
             cells.bar(flow.requests / total if total else 0.0, high=2),
         )
-        yield Row(key=name, cells=row, details=partial(_durations, flow))
+        yield Row(key=name, cells=row, details=partial(_render_histogram, flow))
 
 
-def _durations(flow: Flow) -> Facts:
+def _render_histogram(flow: Flow) -> Facts:
     for position, rate in enumerate(flow.durations):
         if rate:
             side, bound = ("up to", flow.bounds[position]) if position < len(flow.bounds) else ("over", flow.bounds[-1])
@@ -271,7 +275,7 @@ def _durations(flow: Flow) -> Facts:
             yield f"{side} {cells.seconds(bound).text}", f"{cells.bar(part, 20).text} {part:.1%}"
 
 
-def _job(job: jobs_pb2.JobInfo) -> Row:
+def _build_job_row(job: jobs_pb2.JobInfo) -> Row:
     done = min(1.0, job.done / job.total) if job.total else job.step / max(1, len(job.steps))
     waits = job_display.waits_for(job_display.Seen(job=job))
     doing = "  ".join(filter(None, (job_display.step_of(job), job_display.counts_of(job), waits)))
@@ -280,18 +284,18 @@ def _job(job: jobs_pb2.JobInfo) -> Row:
         *(cells.seconds(max(0, job.now_unix_ms - job.created_unix_ms) / 1000), Cell(job.runner_name or "-")),
         Cell(doing, "yellow" if waits or job.state == "paused" else ""),
     )
-    return Row(key=job.job, cells=row, details=partial(_job_details, job))
+    return Row(key=job.job, cells=row, details=partial(_describe_job, job))
 
 
-def _job_details(job: jobs_pb2.JobInfo) -> Facts:
+def _describe_job(job: jobs_pb2.JobInfo) -> Facts:
     yield from sorted(job.arguments.items())
     yield "started by", job.asked_by
     yield from (("plan", line) for line in job.lines)
     yield "see", f"dwctl job watch {job.job}"
 
 
-def _alert(place: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
-    """The first column sorts as the node did: the worst first."""
+def _build_alert_row(place: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
+    """Builds an alert's row. Its first column sorts in the node's order, most severe first."""
     name, loud = alert.id or alert.rule, alert.state == "firing" and not alert.muted_by
     row = (
         Cell(alert.severity, COLOURS.get(alert.severity, "") if loud else "dim", place),

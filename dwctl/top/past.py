@@ -33,8 +33,8 @@ _MEASURES: dict[str, dict[str, Any]] = {
     "memory": {"metric": "dwd.process.memory", "read": "max"},
 }
 _GATEWAY = ("requests", "failed", "p50", "p99")
-_WHOLE = [(name, by) for by in ("", "node") for name in _MEASURES] + [(name, "operation") for name in _GATEWAY]
-_COURSES = [(name, "") for name in _MEASURES] + [("requests", "node"), ("cores", "node")]
+_TOTAL_QUERIES = [(name, by) for by in ("", "node") for name in _MEASURES] + [(name, "operation") for name in _GATEWAY]
+_SERIES_QUERIES = [(name, "") for name in _MEASURES] + [("requests", "node"), ("cores", "node")]
 _HEAD = (
     ("requests", "requests", cells.count, "/s", "cyan"),
     ("5xx", "failed", cells.count, "/s", "red"),
@@ -52,7 +52,7 @@ NODE_COLUMNS = (
 
 @frozen
 class Past:
-    """`whole` has one value for the whole time, `courses` many. Their results are in the order of the queries."""
+    """The metrics of a past period. `whole` holds aggregates and `courses` holds time series, both in query order."""
 
     seconds: int
     whole: metrics_pb2.QueryMetricsReply
@@ -61,16 +61,16 @@ class Past:
 
     def figures(self, by: str) -> dict[str, dict[str, float]]:
         """Returns the measures of each node or operation, or under "" those of the cluster."""
-        found: dict[str, dict[str, float]] = {}
-        for (name, label), result in zip(_WHOLE, self.whole.results, strict=False):
+        by_label: dict[str, dict[str, float]] = {}
+        for (name, label), result in zip(_TOTAL_QUERIES, self.whole.results, strict=False):
             for series in result.series if label == by else ():
-                found.setdefault(series.labels.get(by, ""), {})[name] = series.points[-1].value
-        return found
+                by_label.setdefault(series.labels.get(by, ""), {})[name] = series.points[-1].value
+        return by_label
 
     def timeline(self, name: str, node: str = "") -> list[float | None]:
-        """Returns the values over time. A node that ran and counted nothing has 0, and one that did not run a gap."""
-        ran, found = self._values("cores", node), self._values(name, node)
-        return [None if up is None else (found[n] if found else None) or 0.0 for n, up in enumerate(ran)]
+        """Returns a time series, with 0 where a node was idle and None where it was not running."""
+        ran, values = self._get_series("cores", node), self._get_series(name, node)
+        return [None if up is None else (values[n] if values else None) or 0.0 for n, up in enumerate(ran)]
 
     def document(self) -> dict[str, Any]:
         return {
@@ -82,22 +82,22 @@ class Past:
             "unreachable": list(self.whole.unreachable),
         }
 
-    def _values(self, name: str, node: str) -> list[float | None]:
-        results = dict(zip(_COURSES, self.courses.results, strict=False))
+    def _get_series(self, name: str, node: str) -> list[float | None]:
+        results = dict(zip(_SERIES_QUERIES, self.courses.results, strict=False))
         result = results.get((name, "node" if node else ""))
-        found = [one for one in result.series if one.labels.get("node", "") == node] if result else []
-        return values_of(found[0], self.courses) if found else []
+        matches = [series for series in result.series if series.labels.get("node", "") == node] if result else []
+        return values_of(matches[0], self.courses) if matches else []
 
 
 def ask(client: Client, seconds: int, width: int) -> Past:
-    def asked(which: list[tuple[str, str]], window: int, **span: int) -> metrics_pb2.QueryMetricsReply:
+    def run_queries(which: list[tuple[str, str]], window: int, **span: int) -> metrics_pb2.QueryMetricsReply:
         queries = [_MEASURES[name] | {"by": [by] * bool(by), "window_seconds": window} for name, by in which]
         request = client.metrics_pb.QueryMetricsRequest(queries=queries, **span)
         return client.ask(client.metrics.QueryMetrics, request, seconds=STATUS_SECONDS)
 
     step = step_for(seconds, max(NODE_CELLS, width - LABEL_CHARS - 1))
-    whole = asked(_WHOLE, seconds)
-    courses = asked(_COURSES, 0, seconds=max(0, seconds - step), step_seconds=step)
+    whole = run_queries(_TOTAL_QUERIES, seconds)
+    courses = run_queries(_SERIES_QUERIES, 0, seconds=max(0, seconds - step), step_seconds=step)
     since = max(1, whole.end_unix_ms - seconds * 1000)
     request = client.events_pb.ListEventsRequest(since_unix_ms=since, latest=True, limit=EVENTS_MAX)
     return Past(
@@ -114,21 +114,27 @@ def head(past: Past, width: int) -> Iterator[Line]:
     total = past.figures("").get("", {})
     for label, name, render, unit, style in _HEAD:
         cell = render(total.get(name, None if name == "p99" else 0.0))
-        drawn = _drawn(past.timeline(name), width - LABEL_CHARS - 1)
+        drawn = _draw_peaks(past.timeline(name), width - LABEL_CHARS - 1)
         yield [(f" {label:<10}", "dim"), (f"{cell.text:>7}", "bold"), (f"{unit:<6}", "dim"), (drawn, style)]
 
 
 def panels(past: Past) -> tuple[Panel, ...]:
     nodes = []
-    for name, of in sorted(past.figures("node").items(), key=lambda item: natural(item[0])):
+    for name, stats in sorted(past.figures("node").items(), key=lambda item: natural(item[0])):
         row = (
-            *(Cell(name, "bold"), *_gateway(of), cells.size(of.get("received", 0)), cells.size(of.get("sent", 0))),
-            *(cells.share(of.get("cores")), cells.size(of.get("memory"))),
-            Cell(_drawn(past.timeline("requests", name), NODE_CELLS), "cyan"),
+            *(
+                Cell(name, "bold"),
+                *_render_gateway(stats),
+                cells.size(stats.get("received", 0)),
+                cells.size(stats.get("sent", 0)),
+            ),
+            *(cells.share(stats.get("cores")), cells.size(stats.get("memory"))),
+            Cell(_draw_peaks(past.timeline("requests", name), NODE_CELLS), "cyan"),
         )
         nodes.append(Row(key=name, cells=row))
     operations = (
-        Row(key=name, cells=(Cell(name, "bold"), *_gateway(of))) for name, of in past.figures("operation").items()
+        Row(key=name, cells=(Cell(name, "bold"), *_render_gateway(stats)))
+        for name, stats in past.figures("operation").items()
     )
     events = (event_row(number, event) for number, event in enumerate(past.events))
     return (
@@ -138,14 +144,14 @@ def panels(past: Past) -> tuple[Panel, ...]:
     )
 
 
-def _gateway(of: dict[str, float]) -> tuple[Cell, ...]:
+def _render_gateway(stats: dict[str, float]) -> tuple[Cell, ...]:
     return (
-        *(cells.count(of.get("requests", 0)), cells.count(of.get("failed", 0), alarming=True)),
-        *(cells.seconds(of.get("p50")), cells.seconds(of.get("p99"))),
+        *(cells.count(stats.get("requests", 0)), cells.count(stats.get("failed", 0), alarming=True)),
+        *(cells.seconds(stats.get("p50")), cells.seconds(stats.get("p99"))),
     )
 
 
-def _drawn(values: list[float | None], room: int) -> str:
+def _draw_peaks(values: list[float | None], room: int) -> str:
     """Draws the peaks in at most `room` cells. A gap is left blank."""
     if room < 1 or not values:
         return ""

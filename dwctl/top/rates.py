@@ -1,6 +1,6 @@
-"""Rates and latencies, as the differences between the counters of two overviews.
+"""Computes rates and latencies from the counters of two consecutive overviews.
 
-Each node's difference is divided by that node's own time, so that no late answer and no wrong clock bends a rate.
+Each node's delta is divided by its own elapsed uptime, so late replies and clock skew do not distort rates.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ HISTORY_MAX = 120
 
 @dataclass(slots=True, kw_only=True)
 class Flow:
-    """Requests and bytes a second. `durations` has the requests a second in each bucket that `bounds` make."""
+    """Request and byte rates per second. `durations` holds the request rate of each latency bucket in `bounds`."""
 
     refused: float = 0.0
     failed: float = 0.0
@@ -41,7 +41,7 @@ class Flow:
         self.durations = [a + b for a, b in zip_longest(self.durations, other.durations, fillvalue=0.0)]
 
     def percentile(self, share: float) -> float | None:
-        """Returns seconds, interpolated inside a bucket, and the last bound beyond it. It is None without requests."""
+        """Returns an interpolated latency percentile in seconds, capped at the last bound, or None without requests."""
         left = share * self.requests
         if not left:
             return None
@@ -58,15 +58,15 @@ class Flow:
 
 
 class Rates:
-    """What the newest two overviews tell. A node is in no figure unless its daemon ran through both."""
+    """The rates between the last two overviews. A node counts only if its daemon ran throughout."""
 
     def __init__(self) -> None:
         self.total: Flow | None = None
         self.nodes: dict[str, Flow] = {}
         self.operations: dict[str, Flow] = {}
-        """All that any node ever served, so that rows do not come and go."""
+        """Includes idle operations that were served earlier, so that rows do not come and go."""
         self.cores: dict[str, float] = {}
-        """Processor seconds a second, of each daemon."""
+        """The CPU cores that each daemon uses."""
         self.history: deque[tuple[float, float]] = deque(maxlen=HISTORY_MAX)
         """Requests a second and their 99th percentile, the newest last."""
         self.node_history: dict[str, deque[float]] = {}
@@ -77,10 +77,10 @@ class Rates:
         self.nodes, self.operations = {}, {op.name: Flow() for node in now.traffic for op in node.operations}
         if last is None:
             return
-        before = {one.node: one for one in last.traffic}
-        for one in now.traffic:
-            if one.node in before:
-                self._take_node(before[one.node], one)
+        before = {traffic.node: traffic for traffic in last.traffic}
+        for traffic in now.traffic:
+            if traffic.node in before:
+                self._take_node(before[traffic.node], traffic)
         self.total = _sum(self.nodes.values())
         self.history.append((self.total.requests, self.total.percentile(0.99) or 0.0))
         self.node_history = {
@@ -96,7 +96,7 @@ class Rates:
         }
 
     def document(self) -> dict[str, Any]:
-        """The gateway counts bytes for each node, but not for each operation."""
+        """Returns the rates as a document. Byte rates exist per node, but not per operation."""
 
         def with_bytes(flow: Flow) -> dict[str, Any]:
             return flow.document() | {"received_bytes_per_second": flow.received, "sent_bytes_per_second": flow.sent}
@@ -113,24 +113,25 @@ class Rates:
         seconds = new.uptime_seconds - old.uptime_seconds
         if seconds <= 0:
             return
-        earlier, bounds = {one.name: one for one in old.operations}, tuple(new.bounds_seconds)
+        earlier, bounds = {operation.name: operation for operation in old.operations}, tuple(new.bounds_seconds)
         whole = self.nodes[new.node] = Flow(
             received=_rate(new.received_bytes, old.received_bytes, seconds),
             sent=_rate(new.sent_bytes, old.sent_bytes, seconds),
         )
-        for one in new.operations:
-            was = earlier.get(one.name) or type(one)()
-            if one != was:
+        for operation in new.operations:
+            previous = earlier.get(operation.name) or type(operation)()
+            if operation != previous:
                 flow = Flow(
-                    refused=_rate(one.refused, was.refused, seconds),
-                    failed=_rate(one.failed, was.failed, seconds),
+                    refused=_rate(operation.refused, previous.refused, seconds),
+                    failed=_rate(operation.failed, previous.failed, seconds),
                     bounds=bounds,
                     durations=[
-                        _rate(*pair, seconds) for pair in zip_longest(one.durations, was.durations, fillvalue=0)
+                        _rate(*pair, seconds)
+                        for pair in zip_longest(operation.durations, previous.durations, fillvalue=0)
                     ],
                 )
                 whole.add(flow)
-                self.operations[one.name].add(flow)
+                self.operations[operation.name].add(flow)
 
 
 def _rate(new: int, old: int, seconds: float) -> float:
@@ -138,7 +139,7 @@ def _rate(new: int, old: int, seconds: float) -> float:
 
 
 def _cpu_seconds_between(old: admin_pb2.NodeInfo, new: admin_pb2.NodeInfo) -> float:
-    """The time of the child processes falls when one of them is replaced."""
+    """Returns the CPU time used between two samples. Child CPU time can drop when a child is replaced."""
     return max(0.0, new.cpu_seconds - old.cpu_seconds) + max(0.0, new.child_cpu_seconds - old.child_cpu_seconds)
 
 

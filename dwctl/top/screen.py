@@ -1,4 +1,4 @@
-"""The terminal while `dwctl top` has it: keys come in one by one, and only lines that changed go out.
+"""Controls the terminal for `dwctl top`: reads single keys and redraws only the changed lines.
 
 Invariant: however dwctl ends or is suspended, SIGKILL apart, the terminal is as it was.
 Source: ECMA-48, and xterm's "Control Sequences" for the alternate screen and the keys.
@@ -31,13 +31,13 @@ _SEQUENCES |= {"1~": "home", "4~": "end", "5~": "page up", "6~": "page down"}
 
 
 def keys_in(typed: bytes) -> list[str]:
-    """Names the keys. A sequence that is not known has the empty name."""
-    found = _KEY.findall(typed.decode(errors="ignore"))
-    return [_NAMES.get(key, key) if len(key) == 1 else _SEQUENCES.get(key[2:], "") for key in found]
+    """Decodes input bytes to key names. An unknown escape sequence becomes an empty string."""
+    sequences = _KEY.findall(typed.decode(errors="ignore"))
+    return [_NAMES.get(key, key) if len(key) == 1 else _SEQUENCES.get(key[2:], "") for key in sequences]
 
 
 class Screen:
-    """A context for the main thread. Only `wake` may be called from another."""
+    """A context manager that owns the terminal. Only `wake` may be called outside the main thread."""
 
     def __init__(self) -> None:
         self._keyboard = sys.stdin.fileno()
@@ -59,7 +59,7 @@ class Screen:
             self._exits.callback(signal.signal, number, signal.signal(number, handler))
         # A signal may reach one of grpc's threads, which would leave `wait` asleep.
         self._exits.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(self._waker, warn_on_full_buffer=False))
-        self._exits.callback(self._give_back)
+        self._exits.callback(self._restore_terminal)
         self._take()
         return self
 
@@ -90,9 +90,9 @@ class Screen:
     def draw(self, lines: Sequence[Line]) -> None:
         before, self._drawn = self._drawn, list(lines)
         changed = ((n, line) for n, line in enumerate(lines) if n >= len(before) or line != before[n])
-        _write("".join(f"\x1b[{number + 1};1H\x1b[2K{self._painted(line)}" for number, line in changed))
+        _write("".join(f"\x1b[{number + 1};1H\x1b[2K{self._paint(line)}" for number, line in changed))
 
-    def _painted(self, line: Line) -> str:
+    def _paint(self, line: Line) -> str:
         if not self._colours:
             line = [(text, " ".join(word for word in style.split() if word in NO_COLOURS)) for text, style in line]
         return "".join(styled(*piece) for piece in line)
@@ -102,7 +102,7 @@ class Screen:
         _write(ENTER)
         self._redraw()
 
-    def _give_back(self) -> None:
+    def _restore_terminal(self) -> None:
         with suppress(OSError, termios.error):  # it may have hung up
             termios.tcsetattr(self._keyboard, termios.TCSANOW, self._modes)
             _write(LEAVE)
@@ -112,7 +112,7 @@ class Screen:
         self.wake()
 
     def _suspend(self, *_: object) -> None:
-        self._give_back()
+        self._restore_terminal()
         os.kill(os.getpid(), signal.SIGSTOP)
         self._take()
 
@@ -121,7 +121,7 @@ class Screen:
 
 
 def _write(text: str) -> None:
-    """Writes past the buffer of sys.stdout, which a signal handler must not enter a second time."""
+    """Writes directly to the descriptor, because a signal handler must not reenter the buffer of sys.stdout."""
     left = text.encode(sys.stdout.encoding, errors="replace")
     while left:
         left = left[os.write(sys.stdout.fileno(), left) :]

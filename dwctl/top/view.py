@@ -1,4 +1,4 @@
-"""What the person has chosen to see, and how each key changes that."""
+"""Holds the view state of `dwctl top` and handles key presses."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ KEYS = (
 
 @dataclass(slots=True, kw_only=True)
 class View:
-    """The cursor holds a row's key, so that it stays on that row while the order changes."""
+    """The selection, sort order and filter. The cursor stores a row's key, so it follows the row when rows move."""
 
     focus: int = 0
     cursor: dict[str, str] = field(default_factory=dict)
     order: dict[str, tuple[int, bool]] = field(default_factory=dict)
-    """The column of a panel, and whether it is reversed."""
+    """The sort column of a panel, and whether it is reversed."""
     wanted: str = ""
     typing: bool = False
     zoomed: bool = False
@@ -50,8 +50,8 @@ class View:
         """Returns the rows that pass the filter, in order."""
         column, descending = self.sorting(panel)
         wanted = self.wanted.casefold()
-        found = (row for row in panel.rows if not wanted or any(wanted in cell.text.casefold() for cell in row.cells))
-        return sorted(found, key=lambda row: row.cells[column].order, reverse=descending)
+        matches = (row for row in panel.rows if not wanted or any(wanted in cell.text.casefold() for cell in row.cells))
+        return sorted(matches, key=lambda row: row.cells[column].order, reverse=descending)
 
     def position(self, panel: Panel, rows: Sequence[Row]) -> int:
         key = self.cursor.get(panel.name)
@@ -59,17 +59,17 @@ class View:
 
     def press(self, key: str, panels: Sequence[Panel]) -> None:
         if self.typing:
-            self._type(key)
+            self._edit_filter(key)
         elif key == "q":
             self.done = True
         elif not (self.opened or self.helping):
-            self._steer(key, panels)
+            self._navigate(key, panels)
         elif key in MOVES:
             self.scrolled = max(0, self.scrolled + MOVES[key])
         elif key in {"enter", "escape", "?"}:
             self.opened = self.helping = False
 
-    def _type(self, key: str) -> None:
+    def _edit_filter(self, key: str) -> None:
         if key in {"enter", "escape"}:
             self.typing, self.wanted = False, self.wanted if key == "enter" else ""
         elif key == "backspace":
@@ -77,7 +77,7 @@ class View:
         elif len(key) == 1 and key.isprintable():
             self.wanted = (self.wanted + key)[:FILTER_CHARS_MAX]
 
-    def _steer(self, key: str, panels: Sequence[Panel]) -> None:
+    def _navigate(self, key: str, panels: Sequence[Panel]) -> None:
         panel = panels[self.focus]
         column, flipped = self.order.get(panel.name, (panel.order, False))
         match key:
@@ -98,9 +98,9 @@ class View:
             case _ if key in map(str, range(1, len(panels) + 1)):
                 self.focus = int(key) - 1
             case _:
-                self._choose(key, panel)
+                self._select_row(key, panel)
 
-    def _choose(self, key: str, panel: Panel) -> None:
+    def _select_row(self, key: str, panel: Panel) -> None:
         if (key in MOVES or key == "enter") and (rows := self.rows(panel)):
             position = self.position(panel, rows) + MOVES.get(key, 0)
             self.cursor[panel.name] = rows[max(0, min(len(rows) - 1, position))].key

@@ -1,4 +1,4 @@
-"""Upgrades as people read them: the checks, the status and the history."""
+"""Renders upgrade checks, status and history."""
 
 from __future__ import annotations
 
@@ -19,27 +19,27 @@ STAGES = ("leaving", "switching", "catching up", "healing")
 
 def checks_table(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Table:
     columns = ("check", Column(name="state", is_state=True), "found")
-    return table("checks", columns, ((one.check, one.state, one.found) for one in checks))
+    return table("checks", columns, ((check.check, check.state, check.found) for check in checks))
 
 
 def remedies(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Iterator[str]:
     """Yields a line for each blocker."""
-    for one in checks:
-        if one.state == "blocks":
-            yield f"{one.check}: {one.hint}" + (f"; or accept it with --waive {one.check}" if one.waivable else "")
+    for item in checks:
+        if item.state == "blocks":
+            yield f"{item.check}: {item.hint}" + (f"; or accept it with --waive {item.check}" if item.waivable else "")
 
 
 def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
     yield found.summary
     if found.stale:
         yield "warning: the control group has no leader, so this may be out of date"
-    if (one := found.upgrade).number:
-        yield f"upgrade {one.number}: started by {one.by} at {when(one.started_unix_ms)}, method {one.method}"
-        yield f"phase: {one.phase} since {when(one.phase_unix_ms)}"
+    if (info := found.upgrade).number:
+        yield f"upgrade {info.number}: started by {info.by} at {when(info.started_unix_ms)}, method {info.method}"
+        yield f"phase: {info.phase} since {when(info.phase_unix_ms)}"
     facts = {
-        "reason": "" if one.reason in found.summary else one.reason,
-        "canary": one.soaked or one.canary,
-        "waived": ", ".join(one.waived),
+        "reason": "" if info.reason in found.summary else info.reason,
+        "canary": info.soaked or info.canary,
+        "waived": ", ".join(info.waived),
         "job": line(Seen(job=found.job)) if found.HasField("job") else "",
         "finalized at": found.finalized,
         "rollback": found.way_back,
@@ -59,14 +59,15 @@ def nodes_table(found: upgrades_pb2.UpgradeStatus) -> Table:
         *(Column(name=stage, rank=3, is_number=True) for stage in STAGES),
         Column(name="took", rank=1, is_number=True),
     )
-    latest = {one.node_name: one for one in found.passages}
+    latest = {change.node_name: change for change in found.passages}
     rows = [
-        (one.name, one.zone or "-", one.state, one.release or "-", *_cells(latest.get(one.name))) for one in found.nodes
+        (node.name, node.zone or "-", node.state, node.release or "-", *_format_progress(latest.get(node.name)))
+        for node in found.nodes
     ]
     return table("nodes", columns, rows)
 
 
-def _cells(passage: upgrades_pb2.UpgradePassage | None) -> tuple[str, ...]:
+def _format_progress(passage: upgrades_pb2.UpgradePassage | None) -> tuple[str, ...]:
     if passage is None:
         return ("-",) * (len(STAGES) + 2)
     change = f"{passage.stage}, {'back ' if passage.back else ''}to {passage.release}"
@@ -98,15 +99,15 @@ def history_table(upgrades: Iterable[upgrades_pb2.UpgradeInfo]) -> Table:
     )
     rows = (
         (
-            str(one.number),
-            one.source,
-            one.target,
-            one.phase,
-            when(one.started_unix_ms),
-            when(one.phase_unix_ms),
-            one.by,
-            one.reason or "-",
+            str(upgrade.number),
+            upgrade.source,
+            upgrade.target,
+            upgrade.phase,
+            when(upgrade.started_unix_ms),
+            when(upgrade.phase_unix_ms),
+            upgrade.by,
+            upgrade.reason or "-",
         )
-        for one in upgrades
+        for upgrade in upgrades
     )
     return table("upgrades", columns, rows)

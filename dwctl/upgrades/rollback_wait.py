@@ -25,15 +25,15 @@ def awaiting_rollback(context: str | None, client: AdminClient, target: str = ""
     """
     before = upgrade_status(client)
 
-    def returned(_job: str) -> Mapping[str, object]:
-        await_return(context, {one.name for one in before.nodes if one.release}, target or before.upgrade.target)
+    def wait_for_nodes(_job: str) -> Mapping[str, object]:
+        await_return(context, {node.name for node in before.nodes if node.release}, target or before.upgrade.target)
         return {}
 
     try:
-        yield returned
+        yield wait_for_nodes
     except DwError as error:
         if error.code == "upgrade.rolled_back":
-            returned("")
+            wait_for_nodes("")
             error.hint = (
                 "the nodes are back on the previous release; run `dwctl events --since 1h` to see what happened"
             )

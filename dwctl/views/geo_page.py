@@ -17,15 +17,23 @@ _FIGURES = tuple(Column(name=name, is_number=True) for name in ("lag", "operatio
 
 def links(found: geo_pb2.GeoStatusReply) -> Table:
     """Returns a row for each region that this one sends to."""
-    rows = ((f"{found.region} -> {one.region}", one.state, *_figures(one.lag), one.why or "-") for one in found.links)
+    rows = (
+        (f"{found.region} -> {link.region}", link.state, *_format_lag(link.lag), link.why or "-")
+        for link in found.links
+    )
     return table("replication links", ("link", _STATE, *_FIGURES, "why"), rows)
 
 
 def backlogs(found: geo_pb2.GeoLagReply) -> Table:
     """Returns a row for each backlog."""
     rows = (
-        (one.bucket, one.region, str(one.shard) if one.HasField("shard") else "all", *_figures(one.lag))
-        for one in found.backlogs
+        (
+            backlog.bucket,
+            backlog.region,
+            str(backlog.shard) if backlog.HasField("shard") else "all",
+            *_format_lag(backlog.lag),
+        )
+        for backlog in found.backlogs
     )
     return table("lag: all local writes have been replicated", ("bucket", "to", "shard", *_FIGURES), rows)
 
@@ -35,11 +43,11 @@ def changes(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
     details = (Column(name="version", rank=2), Column(name="kind", rank=1), Column(name="age", is_number=True, rank=3))
     rows = (
         (
-            *(one.bucket, one.key),
-            *(one.version, one.kind, format_duration(one.age_seconds)),
-            *(one.region, one.state, one.why or "-"),
+            *(change.bucket, change.key),
+            *(change.version, change.kind, format_duration(change.age_seconds)),
+            *(change.region, change.state, change.why or "-"),
         )
-        for one in found
+        for change in found
     )
     return table(title, ("bucket", "key", *details, "to", _STATE, "why"), rows)
 
@@ -50,11 +58,11 @@ def comparisons(found: Iterable[geo_pb2.BucketComparison]) -> Table:
     columns = ("bucket", "region", _STATE, Column(name="versions", is_number=True, rank=1), *roots, "differences")
     rows = (
         (
-            *(one.bucket or "-", one.region, comparison_state(one)),
-            f"{one.versions_here} / {one.versions_there}" if one.root_here else "-",
-            *(one.root_here or "-", one.root_there or "-", one.trouble or _counts(one)),
+            *(result.bucket or "-", result.region, comparison_state(result)),
+            f"{result.versions_here} / {result.versions_there}" if result.root_here else "-",
+            *(result.root_here or "-", result.root_there or "-", result.trouble or _format_counts(result)),
         )
-        for one in found
+        for result in found
     )
     return table("buckets replicated to another region", columns, rows)
 
@@ -71,17 +79,26 @@ def comparison_state(one: geo_pb2.BucketComparison) -> str:
 def limits(found: geo_pb2.BandwidthReply) -> Table:
     """Returns a row for each destination."""
     rows = (
-        (one.region, f"{format_bytes(rate)}/s" if (rate := one.bytes_per_second) else "unlimited", one.schedule or "-")
-        for one in found.limits
+        (
+            limit.region,
+            f"{format_bytes(rate)}/s" if (rate := limit.bytes_per_second) else "unlimited",
+            limit.schedule or "-",
+        )
+        for limit in found.limits
     )
     return table("replication links", ("to", Column(name="now", is_number=True), "schedule (UTC)"), rows)
 
 
-def _counts(one: geo_pb2.BucketComparison) -> str:
-    counts = {"damaged": one.damaged, "missing": one.missing, "refused": one.refused, "under way": one.under_way}
+def _format_counts(result: geo_pb2.BucketComparison) -> str:
+    counts = {
+        "damaged": result.damaged,
+        "missing": result.missing,
+        "refused": result.refused,
+        "under way": result.under_way,
+    }
     return ", ".join(f"{count} {cause}" for cause, count in counts.items() if count) or "-"
 
 
-def _figures(lag: geo_pb2.GeoLagFigures) -> tuple[str, ...]:
+def _format_lag(lag: geo_pb2.GeoLagFigures) -> tuple[str, ...]:
     age = format_duration(lag.seconds) if lag.operations else "0"
     return age, str(lag.operations), format_bytes(lag.bytes), str(lag.dead_letters)

@@ -121,7 +121,7 @@ def nodes(found: heal_pb2.HealStatusReply) -> Table:
                 n.name or n.id,
                 n.state,
                 *(
-                    (str(n.shards_led), str(n.queued), str(n.parked), str(n.walks), _a_second(n.rate_bytes))
+                    (str(n.shards_led), str(n.queued), str(n.parked), str(n.walks), _format_rate(n.rate_bytes))
                     if n.state == "up"
                     else ("-",) * 5
                 ),
@@ -133,7 +133,7 @@ def nodes(found: heal_pb2.HealStatusReply) -> Table:
     return table("nodes", columns, rows)
 
 
-def _a_second(rate: float) -> str:
+def _format_rate(rate: float) -> str:
     return f"{format_bytes(int(rate))}/s"
 
 
@@ -208,13 +208,15 @@ def for_people(
     if found.parked:
         shown.append(parked(found))
     used = len(parts)
-    for made in shown:
-        if height is not None and used + len(made.rows) + 3 > height:
-            parts.append(Text(f"{made.title}: {counted(len(made.rows), 'row')}, too many for this screen", style="dim"))
+    for section in shown:
+        if height is not None and used + len(section.rows) + 3 > height:
+            parts.append(
+                Text(f"{section.title}: {counted(len(section.rows), 'row')}, too many for this screen", style="dim")
+            )
             used += 1
             continue
-        parts += [Text(""), for_terminal(made, width)]
-        used += len(made.rows) + 3
+        parts += [Text(""), for_terminal(section, width)]
+        used += len(section.rows) + 3
     return Group(*parts)
 
 

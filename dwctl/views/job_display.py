@@ -1,4 +1,4 @@
-"""How a job looks while it runs: a bar on a terminal, a line a change in a pipe, nothing for scripts."""
+"""Shows job progress as a bar on a terminal, or as a line per change in a pipe. Scripts get none."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ BYTES = "bytes"
 
 @frozen
 class Seen:
-    """A job as last heard of, and what stands in the way of hearing more."""
+    """A job's last known state, and any error that prevents further updates."""
 
     job: jobs_pb2.JobInfo
     trouble: str = ""
@@ -33,7 +33,7 @@ Show = Callable[[Seen], None]
 
 @contextmanager
 def display(sink: Output) -> Iterator[Show]:
-    """Takes what was seen, each time it changed."""
+    """Yields a callback that displays each job update."""
     if sink.as_json:
         yield lambda _seen: None
     elif not sys.stderr.isatty():
@@ -61,7 +61,7 @@ class Lines:
 
 
 class Bar:
-    """Step, share, rate, time left; below them what it waits for."""
+    """A progress bar with the job's step, counts, rate, remaining time and blocker."""
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress

@@ -31,7 +31,7 @@ def head(view: layout_pb2.LayoutView) -> Iterator[str]:
         yield "updated only when an operator applies a layout (automate with `dwctl layout auto on`)"
     for epoch in view.epochs[1:]:
         if not epoch.retired:
-            yield f"layout {epoch.epoch} {_use(epoch)}"
+            yield f"layout {epoch.epoch} {_describe_use(epoch)}"
     if view.HasField("staged"):
         yield f"staged: layout {view.staged.epoch}, plan {view.staged.hash[:16]} (`dwctl layout apply`)"
 
@@ -49,7 +49,9 @@ def devices(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
         Column(name="state", is_state=True),
     )
     rows = (
-        list(_tree(view)) if tree else [(d.zone, d.rack, d.node_name, *_numbers([d], d.device)) for d in view.devices]
+        list(_build_tree_rows(view))
+        if tree
+        else [(d.zone, d.rack, d.node_name, *_format_totals([d], d.device)) for d in view.devices]
     )
     return table("devices", columns, rows)
 
@@ -63,7 +65,7 @@ def epochs(view: layout_pb2.LayoutView) -> Table:
         Column(name="state", is_state=True),
     )
     rows = [
-        (str(e.epoch), when(e.applied_unix_ms), str(e.devices), str(e.blocks), _epoch_state(view, e))
+        (str(e.epoch), when(e.applied_unix_ms), str(e.devices), str(e.blocks), _classify_epoch(view, e))
         for e in view.epochs
     ]
     return table("layouts", columns, rows)
@@ -106,8 +108,8 @@ def movements(plan: layout_pb2.LayoutPlan) -> Table:
             d.node_name or d.node[:8],
             d.device,
             d.zone,
-            _change(d.weight_before, d.weight_after),
-            _change(d.slots_before, d.slots_after),
+            _format_change(d.weight_before, d.weight_after),
+            _format_change(d.slots_before, d.slots_after),
             format_bytes(d.bytes_in),
             format_bytes(d.bytes_out),
         )
@@ -127,47 +129,47 @@ def survivals(plan: layout_pb2.LayoutPlan) -> Table:
         Column(name="after", is_number=True),
     )
     rows = []
-    for found in plan.survivals:
+    for survival in plan.survivals:
         for level in LEVELS:
-            if level == "racks" and _like_zones(found):
+            if level == "racks" and _racks_match_zones(survival):
                 continue
-            first = not found.HasField("before")
+            first = not survival.HasField("before")
             times = (
-                "-" if first else str(getattr(found.before, level)),
-                "-" if first else str(getattr(found.during, level)),
+                "-" if first else str(getattr(survival.before, level)),
+                "-" if first else str(getattr(survival.during, level)),
             )
-            rows.append((found.profile, str(found.promised), level, *times, str(getattr(found.after, level))))
+            rows.append((survival.profile, str(survival.promised), level, *times, str(getattr(survival.after, level))))
     return table("profiles", columns, rows)
 
 
-def _tree(view: layout_pb2.LayoutView) -> Iterator[tuple[str, ...]]:
+def _build_tree_rows(view: layout_pb2.LayoutView) -> Iterator[tuple[str, ...]]:
     has_zones, has_racks = any(d.zone for d in view.devices), any(d.rack for d in view.devices)
     for zone, in_zone in groupby(view.devices, key=lambda d: d.zone):
         below, members = "", list(in_zone)
         if has_zones:
-            yield (f"zone {zone or '-'}", *_numbers(members))
+            yield (f"zone {zone or '-'}", *_format_totals(members))
             below = _STEP
         for rack, in_rack in groupby(members, key=lambda d: d.rack):
             inside, rack_devices = below, list(in_rack)
             if has_racks:
-                yield (f"{below}rack {rack or '-'}", *_numbers(rack_devices))
+                yield (f"{below}rack {rack or '-'}", *_format_totals(rack_devices))
                 inside += _STEP
-            yield from _nodes(rack_devices, inside)
+            yield from _build_node_rows(rack_devices, inside)
 
 
-def _nodes(devices: Iterable[layout_pb2.LayoutDeviceView], below: str) -> Iterator[tuple[str, ...]]:
-    for _, found in groupby(devices, key=lambda d: d.node):
-        own = list(found)
-        name = own[0].node_name or own[0].node[:8]
-        if len(own) == 1:
-            yield (below + name, *_numbers(own, own[0].device))
+def _build_node_rows(devices: Iterable[layout_pb2.LayoutDeviceView], indent: str) -> Iterator[tuple[str, ...]]:
+    for _, group in groupby(devices, key=lambda d: d.node):
+        members = list(group)
+        name = members[0].node_name or members[0].node[:8]
+        if len(members) == 1:
+            yield (indent + name, *_format_totals(members, members[0].device))
             continue
-        yield (below + name, *_numbers(own))
-        for device in own:
-            yield (below + _STEP, *_numbers([device], device.device))
+        yield (indent + name, *_format_totals(members))
+        for device in members:
+            yield (indent + _STEP, *_format_totals([device], device.device))
 
 
-def _numbers(devices: list[layout_pb2.LayoutDeviceView], device: str = "") -> tuple[str, ...]:
+def _format_totals(devices: list[layout_pb2.LayoutDeviceView], device: str = "") -> tuple[str, ...]:
     share, wanted = sum(d.share_percent for d in devices), sum(d.wanted_percent for d in devices)
     off = f"{100 * (share / wanted - 1):+.1f} %" if wanted else "-"
     state = devices[0].state if device else ""
@@ -175,14 +177,14 @@ def _numbers(devices: list[layout_pb2.LayoutDeviceView], device: str = "") -> tu
     return device, str(weight), f"{share:.2f} %", f"{wanted:.2f} %", str(slots), off, state
 
 
-def _use(epoch: layout_pb2.LayoutEpochView) -> str:
+def _describe_use(epoch: layout_pb2.LayoutEpochView) -> str:
     """Returns what keeps an older layout from being retired."""
     if epoch.blocks:
         return f"is still used by {'' if epoch.counted else 'at least '}{counted(epoch.blocks, 'block')}"
     return "will be retired soon: no block uses it" if epoch.counted else "may be in use: some shards did not respond"
 
 
-def _epoch_state(view: layout_pb2.LayoutView, epoch: layout_pb2.LayoutEpochView) -> str:
+def _classify_epoch(view: layout_pb2.LayoutView, epoch: layout_pb2.LayoutEpochView) -> str:
     if epoch.epoch == view.epoch:
         return "active"
     if epoch.retired:
@@ -190,10 +192,10 @@ def _epoch_state(view: layout_pb2.LayoutView, epoch: layout_pb2.LayoutEpochView)
     return "unused" if epoch.counted and not epoch.blocks else "in use"
 
 
-def _change(before: int, after: int) -> str:
+def _format_change(before: int, after: int) -> str:
     return str(after) if before == after else f"{before} -> {after}"
 
 
-def _like_zones(found: layout_pb2.LayoutSurvival) -> bool:
+def _racks_match_zones(survival: layout_pb2.LayoutSurvival) -> bool:
     """Returns whether racks add no information to zones."""
-    return all(losses.racks == losses.zones for losses in (found.before, found.during, found.after))
+    return all(losses.racks == losses.zones for losses in (survival.before, survival.during, survival.after))

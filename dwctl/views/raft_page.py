@@ -54,29 +54,29 @@ def reasons(found: consensus_pb2.RaftStatusReply) -> list[str]:
     silent = {n.id for n in found.nodes if n.state != "up"}
     lines = [f"node {n.name or n.id} is {n.state}" for n in found.nodes if n.state != "up"]
     for node in found.nodes:
-        lines += [f"node {node.name or node.id}: {trouble}" for trouble in _node_troubles(node)]
+        lines += [f"node {node.name or node.id}: {trouble}" for trouble in _list_node_problems(node)]
     for group in found.groups:
         if not group.leader:
             lines.append(f"group {group.group} ({group.kind}) has no leader")
         lines += [f"group {group.group}: {m.own.alarm}" for m in group.members if m.own.alarm]
         lines += [
-            f"group {group.group}: the replica on {names.get(m.node, m.node)} is {_trouble(m)}"
+            f"group {group.group}: the replica on {names.get(m.node, m.node)} is {_describe_problem(m)}"
             for m in group.members
-            if _trouble(m) and not (m.state == "unreachable" and m.node in silent)
+            if _describe_problem(m) and not (m.state == "unreachable" and m.node in silent)
         ]
     return lines
 
 
-def _node_troubles(node: consensus_pb2.RaftNode) -> Iterator[str]:
+def _list_node_problems(node: consensus_pb2.RaftNode) -> Iterator[str]:
     """Yields the reasons why the node leads no group."""
     if node.clock_off:
-        way = "ahead of" if node.clock_offset_seconds > 0 else "behind"
-        yield f"its clock is {abs(node.clock_offset_seconds):.1f} s {way} the other nodes; it cannot lead a group"
+        direction = "ahead of" if node.clock_offset_seconds > 0 else "behind"
+        yield f"its clock is {abs(node.clock_offset_seconds):.1f} s {direction} the other nodes; it cannot lead a group"
     if node.disk_slow:
         yield f"its log disk is slow (p99 {node.sync_seconds * 1000:.0f} ms); it transfers leadership to other nodes"
 
 
-def _trouble(member: consensus_pb2.RaftMember) -> str:
+def _describe_problem(member: consensus_pb2.RaftMember) -> str:
     """Returns the member's problem, or an empty string."""
     if member.state == "quarantined":
         return f"quarantined: {member.own.quarantined}"
@@ -92,16 +92,20 @@ def _trouble(member: consensus_pb2.RaftMember) -> str:
 def tables(found: consensus_pb2.RaftStatusReply) -> list[Table]:
     """Returns the groups, members and transfers with all columns, for piped output."""
     names = names_of(found)
-    made = [_list(found.groups, names), _members(found.groups, names, with_group=True), _nodes(found)]
+    sections = [
+        _build_group_table(found.groups, names),
+        _build_member_table(found.groups, names, with_group=True),
+        _build_node_table(found),
+    ]
     rows = [row for group in found.groups for row in _transfer_rows(group, names)]
     if rows:
-        made.append(table("snapshots", ("group", "from", "to", "done", "total", "reused"), rows))
-    return made
+        sections.append(table("snapshots", ("group", "from", "to", "done", "total", "reused"), rows))
+    return sections
 
 
-def _nodes(found: consensus_pb2.RaftStatusReply) -> Table:
+def _build_node_table(status: consensus_pb2.RaftStatusReply) -> Table:
     rows = []
-    for node in sorted(found.nodes, key=lambda n: natural(n.name or n.id)):
+    for node in sorted(status.nodes, key=lambda n: natural(n.name or n.id)):
         up = node.state == "up"
         clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if up else "-"
         sync = f"{node.sync_seconds * 1000:.1f} ms{' slow' if node.disk_slow else ''}" if node.sync_seconds else "-"
@@ -111,7 +115,7 @@ def _nodes(found: consensus_pb2.RaftStatusReply) -> Table:
 
 def members(found: consensus_pb2.RaftStatusReply) -> Table:
     """Returns the members of the given groups."""
-    return _members(found.groups, names_of(found), with_group=False)
+    return _build_member_table(found.groups, names_of(found), with_group=False)
 
 
 def for_people(
@@ -122,30 +126,32 @@ def for_people(
     from rich.text import Text
 
     names = names_of(found)
-    wrong = reasons(found)
-    parts: list[RenderableType] = [Text(title(found), style="bold red" if _unled(found) else "bold")]
-    parts += [Text(f"  - {reason}", style="yellow") for reason in wrong[:TROUBLED_MAX]]
-    if len(wrong) > TROUBLED_MAX:
-        parts.append(Text(f"  - and {len(wrong) - TROUBLED_MAX} more: use --json to see all", style="yellow"))
+    problems = reasons(found)
+    parts: list[RenderableType] = [Text(title(found), style="bold red" if _has_leaderless_group(found) else "bold")]
+    parts += [Text(f"  - {reason}", style="yellow") for reason in problems[:TROUBLED_MAX]]
+    if len(problems) > TROUBLED_MAX:
+        parts.append(Text(f"  - and {len(problems) - TROUBLED_MAX} more: use --json to see all", style="yellow"))
     blocks: Sequence[consensus_pb2.RaftGroup] = found.groups
     used = len(parts)
     if len(found.groups) > WHOLE_GROUPS_MAX and not whole:
-        blocks = [g for g in found.groups if _noteworthy(g)][:TROUBLED_MAX]
-        listed = _list(found.groups, names)
+        blocks = [g for g in found.groups if _is_noteworthy(g)][:TROUBLED_MAX]
+        listed = _build_group_table(found.groups, names)
         room = len(listed.rows) if height is None else max(3, height - used - 4 - 6 * len(blocks))
-        parts.append(for_terminal(_head(listed, room), width))
+        parts.append(for_terminal(_truncate(listed, room), width))
         if room < len(listed.rows):
             parts.append(
                 Text(f"and {counted(len(listed.rows) - room, 'more group')}: dwctl raft status GROUP", style="dim")
             )
         used += min(room, len(listed.rows)) + 4
-    for at, group in enumerate(blocks):
+    for index, group in enumerate(blocks):
         lines = 4 + len(group.members) + sum(1 for _ in transfers(group))
-        rest = 1 if at + 1 < len(blocks) else 0  # the line that says so must fit too
+        rest = 1 if index + 1 < len(blocks) else 0  # the line that says so must fit too
         if height is not None and used + lines + rest > height:
-            parts.append(Text(f"and {counted(len(blocks) - at, 'more group')}: dwctl raft status GROUP", style="dim"))
+            parts.append(
+                Text(f"and {counted(len(blocks) - index, 'more group')}: dwctl raft status GROUP", style="dim")
+            )
             break
-        parts += _block(group, names, width)
+        parts += _render_group(group, names, width)
         used += lines
     return Group(*parts)
 
@@ -154,28 +160,28 @@ def names_of(found: consensus_pb2.RaftStatusReply) -> dict[str, str]:
     return {node.id: node.name or node.id for node in found.nodes}
 
 
-def _unled(found: consensus_pb2.RaftStatusReply) -> bool:
-    return any(not g.leader for g in found.groups)
+def _has_leaderless_group(status: consensus_pb2.RaftStatusReply) -> bool:
+    return any(not g.leader for g in status.groups)
 
 
-def _noteworthy(group: consensus_pb2.RaftGroup) -> bool:
+def _is_noteworthy(group: consensus_pb2.RaftGroup) -> bool:
     return (
         not group.leader
         or group.joint
         or bool(group.doing)
-        or any(_trouble(m) for m in group.members)
+        or any(_describe_problem(m) for m in group.members)
         or any(transfers(group))
     )
 
 
-def _head(found: Table, rows: int) -> Table:
-    return Table(title=found.title, columns=found.columns, rows=found.rows[:rows])
+def _truncate(source: Table, rows: int) -> Table:
+    return Table(title=source.title, columns=source.columns, rows=source.rows[:rows])
 
 
 # -- a group as a row ----------------------------------------------------------------------------------------------
 
 
-def _list(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]) -> Table:
+def _build_group_table(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]) -> Table:
     columns = (
         Column(name="group", is_number=True),
         Column(name="kind", rank=3),
@@ -192,13 +198,13 @@ def _list(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]) -
     )
     rows = []
     for group in groups:
-        leading = _leader(group)
+        leading = _find_leader(group)
         behind = max((m.lag_entries for m in group.members), default=0)
-        span = _span(leading.own) if leading else "-"
+        span = _format_log_range(leading.own) if leading else "-"
         row = (str(group.group), group.kind, names.get(group.leader, group.leader) or "none", str(group.term))
         log = format_bytes(leading.own.log_bytes) if leading else "-"
-        text = ", ".join(_short(m, names) for m in _sorted(group.members, names))
-        remarks = "".join(f" [{word}]" for word in _words(group))
+        text = ", ".join(_format_member(m, names) for m in _sort_members(group.members, names))
+        remarks = "".join(f" [{word}]" for word in _list_flags(group))
         rows.append(
             (
                 *row,
@@ -208,18 +214,18 @@ def _list(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]) -
                 span,
                 group.membership or "auto",
                 str(group.version) if group.version else "-",
-                _hash(leading),
+                _format_hash(leading),
                 text + remarks,
             )
         )
     return table("groups", columns, rows)
 
 
-def _leader(group: consensus_pb2.RaftGroup) -> consensus_pb2.RaftMember | None:
+def _find_leader(group: consensus_pb2.RaftGroup) -> consensus_pb2.RaftMember | None:
     return next((m for m in group.members if group.leader and m.node == group.leader), None)
 
 
-def _words(group: consensus_pb2.RaftGroup) -> Iterator[str]:
+def _list_flags(group: consensus_pb2.RaftGroup) -> Iterator[str]:
     if group.joint:
         yield "joint"
     if group.hibernating:
@@ -228,7 +234,7 @@ def _words(group: consensus_pb2.RaftGroup) -> Iterator[str]:
         yield group.doing
 
 
-def _short(member: consensus_pb2.RaftMember, names: Mapping[str, str]) -> str:
+def _format_member(member: consensus_pb2.RaftMember, names: Mapping[str, str]) -> str:
     remarks = [member.role] if member.role != "voter" else []
     remarks += ["outgoing"] if member.outgoing else []
     remarks += [member.state] if member.state not in FINE else []
@@ -236,14 +242,16 @@ def _short(member: consensus_pb2.RaftMember, names: Mapping[str, str]) -> str:
     return f"{name} ({', '.join(remarks)})" if remarks else name
 
 
-def _sorted(members: Iterable[consensus_pb2.RaftMember], names: Mapping[str, str]) -> list[consensus_pb2.RaftMember]:
+def _sort_members(
+    members: Iterable[consensus_pb2.RaftMember], names: Mapping[str, str]
+) -> list[consensus_pb2.RaftMember]:
     return sorted(members, key=lambda m: (m.role == "learner", natural(names.get(m.node, m.node))))
 
 
 # -- a group as a block --------------------------------------------------------------------------------------------
 
 
-def _block(group: consensus_pb2.RaftGroup, names: Mapping[str, str], width: int) -> list[RenderableType]:
+def _render_group(group: consensus_pb2.RaftGroup, names: Mapping[str, str], width: int) -> list[RenderableType]:
     from rich.padding import Padding
     from rich.text import Text
 
@@ -254,15 +262,17 @@ def _block(group: consensus_pb2.RaftGroup, names: Mapping[str, str], width: int)
     head.append(f"  term {group.term}  commit {group.commit_index:,}  members {group.membership or 'auto'}")
     if group.version:
         head.append(f"  version {group.version}")
-    for word in _words(group):
+    for word in _list_flags(group):
         head.append(f"  {word}", style="yellow")
     parts: list[RenderableType] = [Text(""), head]
-    parts.append(Padding(for_terminal(_members([group], names, with_group=False), width - 2), (0, 0, 0, 2)))
-    parts += [Text(f"  {line}", style="yellow") for line in _bars(group, names)]
+    parts.append(Padding(for_terminal(_build_member_table([group], names, with_group=False), width - 2), (0, 0, 0, 2)))
+    parts += [Text(f"  {line}", style="yellow") for line in _render_transfers(group, names)]
     return parts
 
 
-def _members(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str], *, with_group: bool) -> Table:
+def _build_member_table(
+    groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str], *, with_group: bool
+) -> Table:
     columns = (
         *((Column(name="group", is_number=True),) if with_group else ()),
         Column(name="node"),
@@ -281,7 +291,7 @@ def _members(groups: Iterable[consensus_pb2.RaftGroup], names: Mapping[str, str]
     )
     rows = []
     for group in groups:
-        for m in _sorted(group.members, names):
+        for m in _sort_members(group.members, names):
             row = _member_row(m, names)
             rows.append((str(group.group), *row) if with_group else row)
     return table("members", columns, rows)
@@ -300,21 +310,21 @@ def _member_row(m: consensus_pb2.RaftMember, names: Mapping[str, str]) -> tuple[
         str(m.lag_entries) if m.match_index else "-",
         str(own.term) if has_report else "-",
         format_bytes(own.log_bytes) if has_report else "-",
-        _span(own) if has_report else "-",
+        _format_log_range(own) if has_report else "-",
         f"{m.last_contact_seconds:.1f} s" if 0 < m.last_contact_seconds < 1e9 else "-",
-        _hash(m),
+        _format_hash(m),
         str(m.priority),
         m.replica,
     )
 
 
-def _span(own: consensus_pb2.RaftReplica) -> str:
+def _format_log_range(own: consensus_pb2.RaftReplica) -> str:
     """Renders the range of entries in the log, or only its start if it is empty."""
     last = own.last_index if own.last_index >= own.first_index else ""
     return f"{own.first_index}-{last}"
 
 
-def _hash(member: consensus_pb2.RaftMember | None) -> str:
+def _format_hash(member: consensus_pb2.RaftMember | None) -> str:
     return (member.own.state_hash[:HASH_CHARS] if member is not None else "") or "-"
 
 
@@ -337,7 +347,7 @@ def _transfer_rows(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> 
         yield (str(group.group), source, names.get(node, node), *sizes)
 
 
-def _bars(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[str]:
+def _render_transfers(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[str]:
     for node, moving in transfers(group):
         done, total = moving.bytes_done, moving.bytes_total
         filled = min(BAR_CELLS, BAR_CELLS * done // total) if total else 0

@@ -23,7 +23,7 @@ def ask_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingRe
 
 def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
     """Renders a bucket's redundancy as text, one fact on each line."""
-    promise = f"tolerates the loss of {_devices(found.promised)}"
+    promise = f"tolerates the loss of {_format_devices(found.promised)}"
     if not found.known:
         yield f"{promise}; the number of blocks that meet this is unknown: {found.unknown}"
     elif not found.blocks:
@@ -31,43 +31,44 @@ def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
     else:
         ago = f" (counted {format_duration(found.age_seconds)} ago)" if found.age_seconds else ""
         yield f"{promise}; {found.holding:,} of {found.blocks:,} blocks meet this now{ago}"
-        yield from (f"  {less.blocks:,} {_survive(less)}" for less in found.less)
+        yield from (f"  {less.blocks:,} {_describe_tolerance(less)}" for less in found.less)
     if found.stored_known and found.stored:
-        yield f"stored    {', '.join(_stored(one) for one in found.stored)}"
+        yield f"stored    {', '.join(_describe_storage(group) for group in found.stored)}"
 
 
 def redundancy_document(found: heal_pb2.BucketHoldingReply) -> dict[str, Any]:
     """Renders a bucket's redundancy for scripts. Unknown values are null."""
     known = found.known
     stored = [
-        {"profile": one.profile, "missing": one.missing, "lent": one.lent, "blocks": one.blocks} for one in found.stored
+        {"profile": group.profile, "missing": group.missing, "lent": group.lent, "blocks": group.blocks}
+        for group in found.stored
     ]
     return {
         "promised": found.promised,
         "blocks": found.blocks if known else None,
         "holding": found.holding if known else None,
-        "less": [{"survives": one.survives, "blocks": one.blocks} for one in found.less] if known else None,
+        "less": [{"survives": group.survives, "blocks": group.blocks} for group in found.less] if known else None,
         "age_seconds": found.age_seconds if known else None,
         "unknown": found.unknown,
         "stored": stored if found.stored_known else None,
     }
 
 
-def _devices(number: int) -> str:
+def _format_devices(number: int) -> str:
     return "1 device" if number == 1 else f"{number} devices"
 
 
-def _survive(less: heal_pb2.Surviving) -> str:
-    one = less.blocks == 1
+def _describe_tolerance(less: heal_pb2.Surviving) -> str:
+    singular = less.blocks == 1
     if less.survives < 0:
         return "cannot be read now"
     if not less.survives:
-        return f"{'survives' if one else 'survive'} no further loss"
-    return f"{'survives' if one else 'survive'} the loss of {_devices(less.survives)}"
+        return f"{'survives' if singular else 'survive'} no further loss"
+    return f"{'survives' if singular else 'survive'} the loss of {_format_devices(less.survives)}"
 
 
-def _stored(one: heal_pb2.StoredUnder) -> str:
-    words = [f"{one.blocks:,} as {one.profile}"]
-    words += [f"{one.missing} missing"] if one.missing else []
-    words += ["on temporary devices"] if one.lent else []
+def _describe_storage(group: heal_pb2.StoredUnder) -> str:
+    words = [f"{group.blocks:,} as {group.profile}"]
+    words += [f"{group.missing} missing"] if group.missing else []
+    words += ["on temporary devices"] if group.lent else []
     return " ".join(words)

@@ -51,11 +51,11 @@ def usage_line(found: admin_pb2.ClusterStatusReply) -> str:
             if last.HasField("objects")
             else ""
         )
-        return f"objects: unknown{_last(found, was)}"
-    return f"{counted(usage.objects, 'object', commas=True)}, {format_bytes(usage.bytes)} in {_buckets(usage)}"
+        return f"objects: unknown{_format_last_known(found, was)}"
+    return f"{counted(usage.objects, 'object', commas=True)}, {format_bytes(usage.bytes)} in {_format_buckets(usage)}"
 
 
-def _buckets(usage: admin_pb2.Usage) -> str:
+def _format_buckets(usage: admin_pb2.Usage) -> str:
     if not usage.HasField("buckets"):
         return "an unknown number of buckets"
     return counted(usage.buckets, "bucket", commas=True)
@@ -71,7 +71,7 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
             if last.HasField("blocks")
             else ""
         )
-        return f"redundancy: unknown{_last(found, was)}"
+        return f"redundancy: unknown{_format_last_known(found, was)}"
     total = counted(blocks.blocks, "block", commas=True)
     if not blocks.HasField("blocks_degraded"):
         return f"{total}: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
@@ -115,12 +115,12 @@ def render_capacity(status: admin_pb2.ClusterStatusReply) -> str:
     return f"usable capacity: {sizes} with profile {capacity.profile}{excluded}"
 
 
-def _last(found: admin_pb2.ClusterStatusReply, was: str) -> str:
-    if not was:
+def _format_last_known(status: admin_pb2.ClusterStatusReply, previous: str) -> str:
+    if not previous:
         return ", and no reachable node has an earlier value"
-    if not found.last_known.HasField("age_seconds"):
-        return f"; last known before a daemon restart: {was}"
-    return f"; last known {format_duration(found.last_known.age_seconds)} ago: {was}"
+    if not status.last_known.HasField("age_seconds"):
+        return f"; last known before a daemon restart: {previous}"
+    return f"; last known {format_duration(status.last_known.age_seconds)} ago: {previous}"
 
 
 def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
@@ -132,11 +132,11 @@ def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
     node_left = time_left((first.certificate.ends_unix_ms - found.now_unix_ms) / 1000)
     authority_left = time_left((found.authorities[0].ends_unix_ms - found.now_unix_ms) / 1000)
     text = f"certificates: {node_left} left on {first.name} (next to renew); CA: {authority_left}"
-    operators = [one for one in found.operators if one.ends_unix_ms > found.now_unix_ms]
+    operators = [operator for operator in found.operators if operator.ends_unix_ms > found.now_unix_ms]
     if not operators:
         return text
-    next_one = min(operators, key=lambda one: one.ends_unix_ms)
-    return f"{text}; operator {next_one.name}: {time_left((next_one.ends_unix_ms - found.now_unix_ms) / 1000)}"
+    soonest = min(operators, key=lambda operator: operator.ends_unix_ms)
+    return f"{text}; operator {soonest.name}: {time_left((soonest.ends_unix_ms - found.now_unix_ms) / 1000)}"
 
 
 def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
@@ -147,7 +147,9 @@ def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
 
 
 def title(found: admin_pb2.ClusterStatusReply) -> str:
-    """Critical alerts come first. `health` judges only nodes, groups, devices and blocks."""
+    """Returns the headline. It mentions critical alerts, because `health` covers only nodes, groups, devices and
+    blocks.
+    """
     cluster = f"cluster {found.cluster_name or found.cluster_id}"
     if not found.alerts.critical:
         return f"{cluster} is {found.health}"
@@ -158,7 +160,7 @@ def title(found: admin_pb2.ClusterStatusReply) -> str:
 def tables(found: admin_pb2.ClusterStatusReply) -> tuple[Table, Table, Table]:
     """Returns the tables of nodes, groups and devices. Nodes and devices are sorted by node name."""
     names = {node.id: node.name for node in found.nodes}
-    return _nodes(found), _groups(found.groups, names), _devices(found, names)
+    return _build_node_table(found), _build_group_table(found.groups, names), _build_device_table(found, names)
 
 
 def for_people(found: admin_pb2.ClusterStatusReply, *, width: int, height: int | None = None) -> Group:
@@ -170,37 +172,37 @@ def for_people(found: admin_pb2.ClusterStatusReply, *, width: int, height: int |
     lines = [Text(title(found), style=colour), *map(Text, head(found))]
     lines += [Text(f"  - {reason}", style="yellow") for reason in reasons(found)]
     sections: list[tuple[Table, list[RenderableType]]] = [
-        (made, [Text(""), for_terminal(made, width)]) for made in tables(found)
+        (section, [Text(""), for_terminal(section, width)]) for section in tables(found)
     ]
     if len(found.groups) > GROUPS_LISTED_MAX:
-        sections[1] = _summary(found, width)
-    used = len(lines) + sum(_lines(made) for made, _ in sections)
+        sections[1] = _summarize_groups(found, width)
+    used = len(lines) + sum(_count_lines(section) for section, _ in sections)
     for position in range(len(sections) - 1, 0, -1):
-        made, _ = sections[position]
+        section, _ = sections[position]
         if height is not None and used > height:
-            used -= _lines(made) - 1
-            count = len(found.groups) if made.title == "groups" else len(made.rows)
-            sections[position] = (made, [Text(f"{count} {made.title}: {_states(found, made)}")])
+            used -= _count_lines(section) - 1
+            count = len(found.groups) if section.title == "groups" else len(section.rows)
+            sections[position] = (section, [Text(f"{count} {section.title}: {_summarize_states(found, section)}")])
     parts: list[RenderableType] = [*lines, *(part for _, drawn in sections for part in drawn)]
     return Group(*parts)
 
 
-def _lines(made: Table) -> int:
+def _count_lines(section: Table) -> int:
     """Returns the table's height on a terminal: an empty line, the header, a rule and the rows."""
-    return 3 + len(made.rows)
+    return 3 + len(section.rows)
 
 
-def _summary(found: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, list[RenderableType]]:
+def _summarize_groups(status: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, list[RenderableType]]:
     """Summarizes many groups: a count for each state, and a row for each group with a problem."""
     from rich.text import Text
 
-    names = {node.id: node.name for node in found.nodes}
-    troubled = [group for group in found.groups if group_state(group) not in {"working", "asleep"}]
-    made = _groups(troubled[:GROUPS_LISTED_MAX], names)
-    more = len(troubled) - len(made.rows)
+    names = {node.id: node.name for node in status.nodes}
+    troubled = [group for group in status.groups if group_state(group) not in {"working", "asleep"}]
+    section = _build_group_table(troubled[:GROUPS_LISTED_MAX], names)
+    more = len(troubled) - len(section.rows)
     text = f"; {more} more with problems: dwctl raft status" if more else ""
-    line = Text(f"\n{len(found.groups)} groups: {_group_counts(found)}{text}")
-    return made, [line, for_terminal(made, width)] if troubled else [line]
+    line = Text(f"\n{len(status.groups)} groups: {_count_group_states(status)}{text}")
+    return section, [line, for_terminal(section, width)] if troubled else [line]
 
 
 def group_state(group: admin_pb2.GroupInfo) -> str:
@@ -217,20 +219,20 @@ def group_state(group: admin_pb2.GroupInfo) -> str:
     return "asleep" if group.hibernating else "working"
 
 
-def _group_counts(found: admin_pb2.ClusterStatusReply) -> str:
-    counts = Counter(group_state(group) for group in found.groups)
+def _count_group_states(status: admin_pb2.ClusterStatusReply) -> str:
+    counts = Counter(group_state(group) for group in status.groups)
     return ", ".join(f"{count} {state}" for state, count in counts.most_common())
 
 
-def _states(found: admin_pb2.ClusterStatusReply, made: Table) -> str:
-    if made.title == "devices":
-        states = [device.state for device in found.devices]
+def _summarize_states(status: admin_pb2.ClusterStatusReply, section: Table) -> str:
+    if section.title == "devices":
+        states = [device.state for device in status.devices]
         counts = ", ".join(f"{states.count(state)} {state}" for state in sorted(set(states)))
-        return f"{counts}, {format_bytes(sum(d.used_bytes for d in found.devices))} used"
-    return _group_counts(found)
+        return f"{counts}, {format_bytes(sum(d.used_bytes for d in status.devices))} used"
+    return _count_group_states(status)
 
 
-def _nodes(found: admin_pb2.ClusterStatusReply) -> Table:
+def _build_node_table(status: admin_pb2.ClusterStatusReply) -> Table:
     columns = (
         Column(name="node"),
         Column(name="state", is_state=True),
@@ -244,11 +246,11 @@ def _nodes(found: admin_pb2.ClusterStatusReply) -> Table:
         Column(name="id", rank=4, is_id=True),
     )
     rows = []
-    for node in sorted(found.nodes, key=lambda n: natural(n.name)):
-        here = node.state == "up"
-        memory = format_bytes(node.memory_bytes + node.child_memory_bytes) if here else "-"
-        lag = f"{node.loop_lag_seconds * 1000:.0f} ms" if here else "-"
-        clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if here else "-"
+    for node in sorted(status.nodes, key=lambda n: natural(n.name)):
+        is_up = node.state == "up"
+        memory = format_bytes(node.memory_bytes + node.child_memory_bytes) if is_up else "-"
+        lag = f"{node.loop_lag_seconds * 1000:.0f} ms" if is_up else "-"
+        clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if is_up else "-"
         sync = f"{node.sync_seconds * 1000:.1f} ms{' slow' if node.disk_slow else ''}" if node.sync_seconds else "-"
         membership = node.standing if node.standing not in {"", "active"} else ""
         state = ", ".join(filter(None, (node.state, "full" if node.full else "", membership)))
@@ -256,7 +258,7 @@ def _nodes(found: admin_pb2.ClusterStatusReply) -> Table:
     return table("nodes", columns, rows)
 
 
-def _groups(groups: Iterable[admin_pb2.GroupInfo], names: Mapping[str, str]) -> Table:
+def _build_group_table(groups: Iterable[admin_pb2.GroupInfo], names: Mapping[str, str]) -> Table:
     columns = (
         Column(name="group"),
         Column(name="leader", is_state=True),
@@ -268,7 +270,7 @@ def _groups(groups: Iterable[admin_pb2.GroupInfo], names: Mapping[str, str]) -> 
     rows = []
     for group in groups:
         members = sorted(group.members, key=lambda m: (m.role != "voter", natural(names.get(m.node, m.node))))
-        text = ", ".join(_member(member, names) for member in members)
+        text = ", ".join(_format_member(member, names) for member in members)
         leader = names.get(group.leader, group.leader) or "none"
         text += " [asleep]" if group.hibernating else ""
         row = (f"{group.group} {group.kind}", leader, str(group.term), str(group.applied_index))
@@ -276,7 +278,7 @@ def _groups(groups: Iterable[admin_pb2.GroupInfo], names: Mapping[str, str]) -> 
     return table("groups", columns, rows)
 
 
-def _member(member: admin_pb2.MemberInfo, names: Mapping[str, str]) -> str:
+def _format_member(member: admin_pb2.MemberInfo, names: Mapping[str, str]) -> str:
     remarks = [member.role] if member.role != "voter" else []
     if not (member.leader or member.state in {"leader", "replicate"}):
         remarks.append(member.state)
@@ -284,7 +286,7 @@ def _member(member: admin_pb2.MemberInfo, names: Mapping[str, str]) -> str:
     return f"{name} ({', '.join(remarks)})" if remarks else name
 
 
-def _devices(found: admin_pb2.ClusterStatusReply, names: Mapping[str, str]) -> Table:
+def _build_device_table(status: admin_pb2.ClusterStatusReply, names: Mapping[str, str]) -> Table:
     columns = (
         Column(name="node"),
         Column(name="device", rank=1, is_id=True),
@@ -295,14 +297,14 @@ def _devices(found: admin_pb2.ClusterStatusReply, names: Mapping[str, str]) -> T
         Column(name="why"),
     )
     rows = []
-    for device in sorted(found.devices, key=lambda d: (natural(names.get(d.node, d.node)), d.id)):
+    for device in sorted(status.devices, key=lambda d: (natural(names.get(d.node, d.node)), d.id)):
         known = bool(device.total_bytes)
         sizes = (format_bytes(device.used_bytes), format_bytes(device.free_bytes), f"{device.fragments:,}")
         shown = sizes if known else ("-", "-", "-")
-        rows.append((names.get(device.node, device.node), device.id, device.state, *shown, _reason(device)))
+        rows.append((names.get(device.node, device.node), device.id, device.state, *shown, _format_reason(device)))
     return table("devices", columns, rows)
 
 
-def _reason(device: admin_pb2.DeviceInfo) -> str:
+def _format_reason(device: admin_pb2.DeviceInfo) -> str:
     since = f"since {when(device.full_since_unix_ms)}: " if device.full_since_unix_ms else ""
     return f"{since}{device.reason}" if device.reason else "-"

@@ -78,9 +78,7 @@ def show(client: Client, sink: Output) -> None:
     sink.table(_build_certificate_table(status), document)
     for ca in status.authorities:
         if ca.state == "old":
-            sink.note(
-                f"once no certificate issued by {ca.name} is in use, run: dwctl cluster authority drop {ca.name}"
-            )
+            sink.note(f"once no certificate issued by {ca.name} is in use, run: dwctl cluster authority drop {ca.name}")
 
 
 def _build_certificate_table(status: admin_pb2.ClusterStatusReply) -> Table:
