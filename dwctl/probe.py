@@ -147,7 +147,7 @@ def _check_certificate(address: str, theirs: bytes | None, ours: Credentials) ->
 
 
 def _report_refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
-    """It ended the connection at the sight of ours. grpc's servers do not say why; others send an alert."""
+    """Reports that the peer rejected our certificate. grpc gives no reason, but other servers send an alert."""
     reason = str(getattr(error, "reason", None) or "")
     alert = f" ({reason.replace('_', ' ').lower()})" if "ALERT" in reason else ""
     return ProbeResult(

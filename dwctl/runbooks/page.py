@@ -48,7 +48,8 @@ def show_step(step: pb.RunbookStep) -> None:
     if step.text:  # it holds parameters and keys, which Markdown would alter
         print_line(indent(step.text.strip(), " " * MARGIN))
     lines = [
-        f"{reply.by}, {when(reply.unix_ms)}: {'' if reply.agrees else 'no. '}{reply.text or ('ok' if reply.agrees else '')}"
+        f"{reply.by}, {when(reply.unix_ms)}: {'' if reply.agrees else 'no. '}"
+        f"{reply.text or ('ok' if reply.agrees else '')}"
         for reply in step.replies
     ]
     for line in filter(None, (*(f"earlier: {why}" for why in step.earlier), *lines, step.error, step.next)):
