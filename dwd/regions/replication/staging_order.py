@@ -7,6 +7,7 @@ once, and then watches the shard. The shard checks the order again, so a wrong d
 from __future__ import annotations
 
 import asyncio
+from bisect import insort
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
@@ -29,17 +30,35 @@ class StagingOrder:
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._wakeups: WeakValueDictionary[tuple[GetArrived, int], asyncio.Event] = WeakValueDictionary()
+        self._waiting: dict[GetArrived, list[int]] = {}
+        """The offsets of the blocks that wait, by version. Only the first of each reads the shard."""
 
     async def await_turn(self, offer: OfferPiece) -> bool:
         """Waits for the earlier blocks. Returns True when this one is next, or False if it is already staged.
 
         Raises Busy or Unavailable.
         """
-        query, staged_before = _make_query(offer), 0
+        query = _make_query(offer)
+        offsets = self._waiting.setdefault(query, [])
+        insort(offsets, offer.within)
+        try:
+            return await self._watch_shard(offer, query, offsets)
+        finally:
+            offsets.remove(offer.within)
+            if offsets:
+                self._wakeups[query, offsets[0]].set()
+            else:
+                del self._waiting[query]
+
+    async def _watch_shard(self, offer: OfferPiece, query: GetArrived, waiting_offsets: list[int]) -> bool:
+        staged_before = 0
         began = progressed_at = self._clock.monotonic()
         wakeup = self._wakeups.setdefault((query, offer.within), asyncio.Event())
         while True:
             wakeup.clear()
+            if waiting_offsets[0] < offer.within:
+                await wakeup.wait()
+                continue
             now = self._clock.monotonic()
             answer = await self._meta.read_key(offer.bucket, offer.slot.key, query, deadline=now + LOCAL_SECONDS)
             if answer.offset == CLOSED or answer.offset >= offer.within:
