@@ -36,7 +36,7 @@ class Child(ChildProcess):
         drain_seconds: float,
         sockets: Sequence[int] = (),
     ) -> None:
-        super().__init__(process, line, clock, drain_seconds)
+        super().__init__(process, line=line, clock=clock, drain_seconds=drain_seconds)
         self._handler, self._metrics = handler, metrics
         self._sent_state: DaemonState | None = None
         self._is_idle = self._is_woken = False
