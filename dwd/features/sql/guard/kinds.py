@@ -148,7 +148,7 @@ def _build_rejection(first: Token) -> DwError:
             f"{word.upper()} is not supported", hint=_UNSUPPORTED[word], position=position
         )
     if word == "pragma":
-        hint = "PRAGMA show_tables, PRAGMA table_info(NAME) and PRAGMA version are"
+        hint = "use PRAGMA show_tables, PRAGMA table_info(NAME) or PRAGMA version"
         return Failure.NOT_SUPPORTED.error("this PRAGMA is not supported", hint=hint, position=position)
     if word == "show":
         return Failure.NOT_SUPPORTED.error(
