@@ -127,7 +127,7 @@ def get(
     key: KeyArgument,
     file: Annotated[str, typer.Argument(help="Output file; - writes to standard output.")] = "-",
     side: Annotated[
-        Side, typer.Option(help="Download the current version (the default) or the conflicting one.")
+        Side, typer.Option(help="Download the current version or the conflicting one (the default).")
     ] = Side.LOSER,
     id_: IdOption = "",
 ) -> None:
