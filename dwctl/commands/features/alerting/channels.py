@@ -110,11 +110,8 @@ def add(
         replace=replace,
     )
     added = client.change(client.alert_channels.AddAlertChannel, request)
-    text = (
-        f"channel {added.name} sends {_describe_routing(added)} to {added.endpoint}\n"
-        f"next: dwctl alert test {added.name}"
-    )
-    sink.value(as_document(added), text)
+    text = f"channel {added.name} sends {_describe_routing(added)} to {added.endpoint}"
+    sink.value(as_document(added), f"{text}\nnext: dwctl alert test {added.name}")
 
 
 @app.command("list", epilog="Example: dwctl alert channels list")
