@@ -18,9 +18,9 @@ from dwd.runtime.pulse import Pulse
 
 PROBE_SECONDS = 0.25
 QUIET_SKIPPED_PROBES = 3
-"""The number of probes that an idle node skips after each one."""
+"""The number of probes that an idle node skips for each probe that it runs."""
 RECENT_PROBES = 20
-"""The window of `LoopLag.seconds`, which is five seconds."""
+"""The number of probes that `LoopLag.seconds` covers, which span five seconds."""
 BLOCKED_SECONDS = 1.0
 """A delay this long is logged. It is comparable to an election timeout."""
 

@@ -23,7 +23,7 @@ CHECK_SECONDS = 2.0
 
 
 class QuietWatch:
-    """Detects quiet periods while `run` is running, and calls `on_end` when one ends."""
+    """Detects when the node is quiet, which it never is unless `run` is running. Calls `on_end` when that ends."""
 
     def __init__(self, clock: Clock, on_end: Callable[[], None]) -> None:
         self._clock, self._on_end = clock, on_end

@@ -33,7 +33,10 @@ class Lane(Protocol):
     """A serial queue of blocking work. Call its methods on the event loop."""
 
     def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
-        """Queues `work`. Canceling the future does not stop it. Raises Unavailable if the lane is closed."""
+        """Queues `work` to run after all earlier work. Raises Unavailable if the lane is closed.
+
+        Canceling the future does not stop the work.
+        """
         ...
 
     def close(self, last: Callable[[], object]) -> None:

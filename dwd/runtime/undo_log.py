@@ -3,7 +3,7 @@
 A killed process leaves everything it wrote in the page cache: that proves nothing about syncs. In recording mode each
 change saves first, under an undo directory, what was there before; a sync forgets it. After a kill `drop_unsynced`
 puts the saved bytes and names back, as if the machine had lost power. Never on in production: every write costs more.
-Syncs of chosen directories can be ignored, as by a disk that lies: a test that finds no loss then proves nothing.
+Syncs of chosen directories can be ignored, as by a faulty disk. A test that misses that loss proves nothing.
 
 Layout of the undo directory:
     data-N    0 inode u64 | then records: size before u64 | offset u64 | length u32 | crc32 u32 | the old bytes

@@ -298,7 +298,7 @@ def gauge(
     labels: tuple[str, ...] = (),
     needed_by: Audience | None = None,
 ) -> Gauge:
-    """Declares a gauge and registers `callback`, if given."""
+    """Declares a gauge, or reuses an identical earlier declaration, and adds `callback` to it if given."""
     declared = declare(
         Gauge(Declaration(name=name, description=description, unit=unit, labels=labels, needed_by=needed_by))
     )
