@@ -184,7 +184,10 @@ class Listener:
             self._sweep_later()
 
     def _accept_batch(self, listening: socket.socket) -> None:
-        """Accepts only a few connections per loop iteration, because each request needs a dozen iterations of work."""
+        """Accepts only a few connections per loop iteration.
+
+        Each connection makes the iteration longer, and a request needs a dozen iterations.
+        """
         is_flooded = self._limiter.count >= FLOOD_OPEN_MIN and self._refuse_flood(listening)
         for _ in range(1 if is_flooded else self._choose_batch(listening)):
             if self._slots.is_listener_full():

@@ -18,7 +18,7 @@ HEADER = struct.Struct(f">BI{SALT_BYTES}s")
 OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 """How much longer a box is than its plaintext."""
 LOCAL_BOX_BYTES_MAX = 128
-"""A named key with a longer box is protected by Vault."""
+"""If the box of a named key is longer than this, the key is protected by Vault."""
 
 
 def box_version(box: bytes) -> int:

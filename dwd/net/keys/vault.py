@@ -45,7 +45,10 @@ RETRY_SECONDS = 2.0
 LAG_SECONDS = (0.1, 0.4, 1.5)
 """The waits for a standby that has not yet seen a new token."""
 WANTED_SECONDS = 900.0
-"""How long a key is refreshed after a cache miss. Background work may retry only after the cache would expire."""
+"""How long a key keeps being refreshed after a cache miss.
+
+Background work cannot wait for a key, and its retry may come after the cached key would have expired.
+"""
 ANSWER_BYTES_MAX = 64 * KIB
 _REACH = EgressPolicy(networks=PRIVATE)
 _FETCHES = metrics.counter(

@@ -69,7 +69,7 @@ class Middleware:
         self.checks: list[Check] = []
         """They run after authentication and before the work, for a request and for each of its parts."""
         self.masks: list[Callable[[Request], DwError | None]] = []
-        """They run after failed authentication, and may return a substitute error that hides the reason."""
+        """Hooks that run after failed authentication. They may return a substitute error that hides the reason."""
         self.demands: list[Demand] = []
         self.quotas: list[Check] = []
         """They run last, and only for requests that may leave a record in the audit log."""

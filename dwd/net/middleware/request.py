@@ -72,7 +72,10 @@ class Request:
     address: str = ""
     """The client's address, without its port."""
     tls_version: str = ""
-    """Such as "1.3", or empty for plain HTTP. gRPC hides its version, so it has its minimum, "1.2"."""
+    """The TLS version, such as "1.3", or empty for plain HTTP.
+
+    gRPC does not expose the version, so its requests report the minimum that it accepts, "1.2".
+    """
     proxied: bool = False
     """The settings say that a proxy in front of this listener does TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)

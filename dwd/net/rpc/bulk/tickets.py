@@ -30,7 +30,10 @@ SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
 
 
 def lanes_max(descriptors: int = 0) -> int:
-    """Returns the most bulk sockets per direction for this descriptor limit, or by default for the current one."""
+    """Returns how many bulk sockets a process may open. It may serve the same number.
+
+    `descriptors` is the file descriptor limit, by default the current one.
+    """
     return min(LANES_MAX, max(LANES_MIN, (descriptors or resource.getrlimit(resource.RLIMIT_NOFILE)[0]) // 64))
 
 

@@ -17,7 +17,7 @@ In_co = TypeVar("In_co", covariant=True)
 
 
 class Carrier(Protocol[Message]):
-    """A bidirectional, ordered stream of messages, for one reader and one writer at a time."""
+    """A bidirectional stream that delivers messages whole and in order, for one reader and one writer at a time."""
 
     async def read(self) -> Message | None:
         """Returns the next message, or None once the peer has finished. Raises Unavailable or the peer's error."""

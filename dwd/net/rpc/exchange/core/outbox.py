@@ -14,7 +14,7 @@ E = TypeVar("E")
 PURPOSES = 3
 """Purposes are numbers from 0, the most urgent, to PURPOSES - 1."""
 PASSED_OVER_MAX = 8
-"""How many more urgent messages may overtake a waiting one."""
+"""The number of higher-priority messages that may be sent ahead of a waiting message."""
 
 
 class Outbox(Generic[E]):
