@@ -107,7 +107,10 @@ class LifecycleRule(Shape):
     @model_validator(mode="before")
     @classmethod
     def refuse_blank_conditions(cls, rule: Any) -> Any:
-        """Rejects blank filter conditions. A `Prefix:` left by an unset variable would expire the whole bucket."""
+        """Rejects blank filter conditions.
+
+        A `Prefix:` left blank by an unset template variable would expire the whole bucket.
+        """
         conditions = rule.get("Filter") if isinstance(rule, dict) else None
         while isinstance(conditions, dict):
             if None in conditions.values():

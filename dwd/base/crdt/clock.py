@@ -2,7 +2,7 @@
 
     dot   [48 bits Unix ms][8 bits counter][8 bits number of the region]
 
-A dot is a timestamp unique to its region. Dots therefore order all writes, by time and then by region, and name
+A dot is a timestamp that no other region can make. So dots order all writes, by time and then by region, and name
 versions in every region alike. A vector is the newest dot of each region, sorted by region. No region has the
 number 0: that entry says up to which write the key was deleted (`dwd.base.crdt.resolutions.before_deletion`).
 

@@ -30,7 +30,10 @@ class Note:
 
 @frozen
 class Notes:
-    """The map's state. `kept` has the live entries, sorted by name and dot. `seen` covers every edit so far."""
+    """The map's state. `kept` has the live entries, sorted by name and dot.
+
+    `seen` covers every edit so far, including those whose entries are gone.
+    """
 
     kept: tuple[Note, ...] = ()
     seen: Vector = ()

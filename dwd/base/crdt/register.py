@@ -66,7 +66,10 @@ class Register:
 
     @property
     def is_unvoted(self) -> bool:
-        """Whether this conflict record lost to no write, but was written to a strong bucket without a quorum vote."""
+        """Whether this conflict record lost to no write.
+
+        A region running on outdated disks accepted it into a strong bucket without a quorum vote.
+        """
         return self.lost_to == lowest_dot(region_of(self.dot))
 
     @property

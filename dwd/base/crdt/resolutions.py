@@ -47,7 +47,7 @@ def follows_deletion(register: Register, dot: Stamp) -> bool:
 
 
 def trace_of(deletion: Register, winner: Register) -> Register | None:
-    """Returns the tombstone to keep for a losing deletion, or None if the winner had seen everything that it saw."""
+    """Returns the tombstone to keep for a losing deletion, or None if the winner had seen all that the deletion had."""
     seen = _get_ruling(deletion).seen
     if all(has_seen(winner, dot) for dot in seen):
         return None

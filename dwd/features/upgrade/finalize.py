@@ -151,7 +151,7 @@ class FinalizeKind:
         return upgrade
 
     async def _require_ready(self) -> int:
-        """Returns the active version. Requires all nodes to be ready, unless it is already raised."""
+        """Returns the active version. Requires all nodes to be ready, unless the version is already raised."""
         active = (await self._engine.ledger(CONTROL_GROUP)).version
         if active < self._engine.newest:
             await self._engine.require_ready()

@@ -3,7 +3,7 @@
     HOOK NODE RELEASE HOST
 
 It exits with 0 once the switch will survive any crash, or with 75 to request a retry. Anything else fails the node.
-It has to do nothing where the node runs that release already. No word holds a blank or begins with a dash.
+It has to do nothing where the node runs that release already. No argument contains a space or begins with a dash.
 After the time in the variable SWITCH_EXPIRES (Unix seconds), it should switch nothing and end with 75.
 """
 

@@ -107,7 +107,10 @@ class RpcServer:
         self._server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, methods),))
 
     async def start(self) -> int:
-        """Starts serving and returns the bound port. Raises Unavailable if it is in use, or else InvalidArgument."""
+        """Starts serving and returns the bound port.
+
+        Raises Unavailable if the port is in use, and InvalidArgument for any other failure to listen.
+        """
         try:
             port = self._server.add_secure_port(self._address, self._credentials())
         except RuntimeError as error:

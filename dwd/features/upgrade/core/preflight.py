@@ -48,7 +48,10 @@ UNINTERRUPTIBLE = frozenset(
         "region.remove",
     }
 )
-"""Job kinds that block an upgrade. They survive restarts, but stop nodes, need all nodes, or are urgent."""
+"""Job kinds that block an upgrade.
+
+Every job survives a restart. But these take nodes down themselves, need all nodes, or handle an emergency.
+"""
 
 
 class Check(StrEnum):

@@ -86,8 +86,9 @@ class Straggler:
 
     node: str
     switched_unix_ms: int | None = None
-    """The last switch time that the supervisor reported. A later switch cancels this one, so an operator's is never
-    undone.
+    """The last switch time that the supervisor reported when this request was made.
+
+    Any later switch cancels the request, so that it cannot undo an operator's switch.
     """
     ordered: bool = False
     """The switch is known to have been ordered."""

@@ -52,7 +52,7 @@ On a broken link, its pings fail much sooner.
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
 """The interval for testing the direct route during a detour, and the consecutive successes needed to return."""
 POOR_PEERS, POOR_SECONDS = 3, 10.0
-"""A node blames its own links if detours won for POOR_PEERS peers, or a majority, within POOR_SECONDS."""
+"""A node blames its own links if, within POOR_SECONDS, detours were faster to POOR_PEERS peers or to most peers."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -303,7 +303,10 @@ class Routes:
         return None
 
     def _switch_route(self, node: NodeId, peer: _Peer, route: Route, *, leave_seconds: float = 0) -> None:
-        """Switches to `route`. Calls to or through the node end after `leave_seconds`, and their callers retry."""
+        """Switches to `route`.
+
+        Calls on the old route, including those relayed to other nodes, end after `leave_seconds`. Their callers retry.
+        """
         if route == peer.route:
             return
         try:
