@@ -22,7 +22,7 @@ class FaultyFiles:
         self.space_bytes: int | None = None
         """Bytes that may still be written or allocated before NoSpace; None: no limit."""
         self.steps: int | None = None
-        """The number of mutations left before a simulated crash. The next one is partial, and all later ones fail."""
+        """The number of mutations that may still succeed. The one after them is partial, and all later ones fail."""
         self.dead = False
         self.sync_fails = False
         self.failing_writes = 0

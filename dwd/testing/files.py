@@ -117,7 +117,7 @@ class MemoryFiles:
             self.life += 1
 
     def power_loss(self, rng: Rng) -> None:
-        """Simulates a power failure: unsynced changes are randomly lost, and open files become invalid."""
+        """Simulates a power failure: unsynced changes are kept, lost or partly lost. Open files become invalid."""
         with self.lock:
             self.life += 1
             for change in self._changes:

@@ -291,7 +291,10 @@ def _count_entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int
 
 
 async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str) -> None:
-    """Publishes the restart notices for the nodes. A single-node cluster gets no failover notice."""
+    """Publishes the restart notices for the nodes.
+
+    A single-node cluster gets no failover notice, because there is no node to fail over to.
+    """
     topology, now_ms = await context.meta.read(GetTopology(), deadline=context.deadline()), context.clock.unix_ms()
     notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"switching to {release}", asked_ms=now_ms)
     for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):

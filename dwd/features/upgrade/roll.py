@@ -218,7 +218,10 @@ class RollKind:
         )
 
     def _require_change(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
-        """Raises Conflict if there is nothing to upgrade. A multi-region upgrade must tell this from a blocker."""
+        """Raises Conflict if there is nothing to upgrade.
+
+        The pre-flight checks would also refuse, but a multi-region upgrade must distinguish this from a failed check.
+        """
         finalized = Release.parse(spec.target).series == self._series().name
         if finalized and all(node.release == spec.target for node in snapshot.nodes.values()):
             raise Conflict(NOTHING_TO_DO, f"every node already runs {spec.target}", hint="see `dwctl node list`")
@@ -331,7 +334,8 @@ class Soak:
         return fault if confirmed else ""
 
     def _compute_window(self) -> int:
-        """Returns the query window in seconds. It is one step shorter to exclude the restart, as samples lag by up to a
-        step.
+        """Returns the query window in seconds.
+
+        The last sample is up to one step old, so the window is shortened by one step to exclude the restart.
         """
         return max(1, int(self._watch.seconds) // STEP - 1) * STEP

@@ -112,7 +112,10 @@ class ScanWatch:
         return Progress.IDLE
 
     async def _record_events(self) -> None:
-        """Records the pending events. A node that does not know the active version yet retries next time."""
+        """Records the pending events.
+
+        A node that has just started does not know the active version yet. It is refused, and retries on the next run.
+        """
         try:
             while self._pending_events:
                 await self._meta.control(self._pending_events[0], deadline=self._clock.monotonic() + RECORD_SECONDS)

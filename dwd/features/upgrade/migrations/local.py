@@ -44,7 +44,7 @@ class LocalMigrations:
         )
 
     async def rehearse(self, group: GroupId, version: int) -> DryRunResult:
-        """Migrates a copy of the replica. Raises Busy during another dry run, NoSpace and Unavailable."""
+        """Migrates a copy of the replica to `version`. Raises NoSpace, Unavailable, or Busy during another dry run."""
         # A follower applies lazily, and its copy would lack the latest rows.
         await self._host.read_index(group, deadline=self._clock.monotonic() + CALL_SECONDS)
         stop = threading.Event()

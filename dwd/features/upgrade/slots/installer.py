@@ -40,7 +40,7 @@ def install(
     libraries: Path | None = None,
     report: Callable[[str], None] = lambda _: None,
 ) -> InstallResult:
-    """Installs an artifact. `libraries` is an environment that provides any dependencies that it lacks.
+    """Installs an artifact. `libraries` is an environment that provides any dependencies that the artifact lacks.
 
     `report` gets a line before each slow step.
     Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.changing` do.

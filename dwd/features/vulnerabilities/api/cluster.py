@@ -46,7 +46,7 @@ class _Evidence:
 
 
 class ClusterScans:
-    """Queries all nodes, without raising if one fails. `others` returns the names of the other nodes."""
+    """Queries all nodes, without raising if another node fails. `others` returns the names of the other nodes."""
 
     def __init__(
         self, own: LocalScan, *, others: Callable[[], Mapping[NodeId, str]], channels: Channels, clock: Clock
