@@ -67,7 +67,7 @@ class Choice(NamedTuple):
 
 
 class Opened:
-    """Runs offline commands on one repository and prints the results. Methods return the problems found."""
+    """Runs offline commands on one repository and prints the results. Any lines that a method returns are problems."""
 
     def __init__(self, location: str, identity: Path, sink: Output) -> None:
         self._location, self._identity, self._sink = location, identity, sink

@@ -201,7 +201,7 @@ def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
 def _confirm_and_enforce(
     client: Client, sink: Output, change: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool
 ) -> Iterator[None]:
-    """Asks for all confirmations before the block assigns the class, then enables the class's framework."""
+    """Asks for all confirmations before the `with` block assigns the class. Afterwards, enables its framework."""
     _confirm_change(client, yes=yes, classify=change)
     framework = FRAMEWORKS.get(change.label.data_class.lower())
     if framework is None or not enforce:
