@@ -25,7 +25,10 @@ RegionId = NewType("RegionId", int)
 ClusterId = NewType("ClusterId", str)
 """32 lower-case hex digits, minted once by `dwd init`."""
 BlockId = NewType("BlockId", bytes)
-"""8 bytes of big-endian timestamp, so IDs sort by age, then 8 random bytes. The first two of those decide placement."""
+"""8 bytes of big-endian timestamp, so IDs sort by age, then 8 random bytes.
+
+The first two random bytes decide the block's placement.
+"""
 Stamp = NewType("Stamp", int)
 """Hybrid logical clock: 48 bits of Unix milliseconds, 16 bits of counter. Kulkarni et al. 2014."""
 

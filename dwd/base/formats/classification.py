@@ -66,7 +66,7 @@ class Retention:
     data_class: DataClass
     seconds: int
     everywhere: bool = False
-    """It was set for all buckets, so a bucket that gains the class inherits it."""
+    """Whether the retention was set for all buckets. If so, a bucket that gains the class inherits it."""
 
 
 @frozen

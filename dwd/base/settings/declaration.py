@@ -76,7 +76,10 @@ class Setting(Generic[T]):
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
     former_default: tuple[int, T] | None = None
-    """An active version, and the default before it. Finalizing stores that value, so clusters keep it."""
+    """An active version, and the default that applies below that version.
+
+    Finalizing stores the former default as an explicit value, so existing clusters keep it.
+    """
 
     def __post_init__(self) -> None:
         for value in (self.default, *self.tiers.values()):

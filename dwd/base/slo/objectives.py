@@ -76,7 +76,10 @@ class Objective:
 
     @property
     def series(self) -> str:
-        """The key of its counts in the control group. It depends on what is measured, not on the target or bound."""
+        """The key of the objective's counts in the control group.
+
+        The counts survive a change of target or bound, but not a change of what is measured.
+        """
         return f"{self.name}:{self.indicator}:{self.request_class or ''}:{self.bucket}"
 
     @property

@@ -35,7 +35,7 @@ def stays_below(path: str) -> bool:
 
 
 def is_plain_path(path: str) -> bool:
-    """Returns whether `path` is a safe relative path on every system, even after repeated percent-decoding.
+    """Returns whether `path` names one file below a directory on every system, even after repeated percent-decoding.
 
     It must have no empty, `.` or `..` element, backslash, drive letter, control character or device name.
     """
