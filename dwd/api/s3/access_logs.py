@@ -35,9 +35,9 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 KEPT_BYTES_MAX = 16 * MIB
-"""The buffer limit for all buckets. On overflow, the busiest bucket loses its oldest lines.
+"""The buffer limit for all buckets together. On overflow, the busiest bucket loses its oldest lines.
 
-The same amount again may be in delivery.
+Lines that are being delivered may take up to the same amount of memory in addition.
 """
 OBJECT_BYTES_MAX = 4 * MIB
 PUT_SECONDS = 30.0

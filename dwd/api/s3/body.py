@@ -40,7 +40,7 @@ HEAD_BYTES = 256 * KIB
 """A client is fast if it sends this much in each step."""
 FILL_STEPS = 4
 PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
-"""A slow client's data is passed on at PIECE_BYTES, or when more arrives after PIECE_SECONDS."""
+"""A slow client's data is passed on once PIECE_BYTES are buffered, or when more arrives after PIECE_SECONDS."""
 
 if SMALL_BODY_BYTES > OFFLOAD_BYTES:
     raise InvariantViolation("small bodies must be verified inline")

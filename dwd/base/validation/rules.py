@@ -39,7 +39,10 @@ def length(at_least: int, at_most: int) -> Rule:
 
 
 def utf8_bytes(at_most: int) -> Rule:
-    """Returns a rule that limits the length in UTF-8 bytes. It must follow UTF8, because it encodes the text."""
+    """Returns a rule that limits the length in UTF-8 bytes.
+
+    List it after the `UTF8` rule, because it cannot check text that fails to encode.
+    """
     return Rule(
         name="length",
         allowed=f"at most {at_most:,} bytes of UTF-8",

@@ -2,7 +2,7 @@
 
     --BOUNDARY CRLF headers CRLF CRLF value CRLF --BOUNDARY ... CRLF --BOUNDARY--
 
-Invariants: the data before the file is bounded, and no byte is searched twice; bytes of the file are given on as
+Invariants: the data before the file is bounded, and no byte is searched twice; bytes of the file are passed on as
 they arrive, except for the few that may begin a boundary; what follows the file is ignored, as AWS does.
 Source: RFC 7578, RFC 2046 section 5.1.1; AWS "POST Object".
 """
