@@ -60,7 +60,10 @@ class Bucket:
         return tuple(reply.sizes) or None
 
     def is_same(self, file: BinaryIO, listed: Listed) -> bool:
-        """Returns whether the file has the object's size and ETag. Modification times are ignored."""
+        """Returns whether the file has the object's size and ETag.
+
+        Reads the whole file if the sizes match. Modification times are never trusted.
+        """
         if os.fstat(file.fileno()).st_size != listed.size:
             return False
         parts = self.parts_of(listed)

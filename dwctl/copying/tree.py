@@ -102,7 +102,10 @@ class Tree:
 
 
 def names_of(path: str) -> list[str]:
-    """Splits a relative path into components. Raises InvalidArgument for NUL, `.`, `..` or an empty component."""
+    """Splits a relative path into components. Raises InvalidArgument for NUL, `.`, `..` or an empty component.
+
+    Each accepted path therefore names one place below the root, and no other accepted path names that place.
+    """
     names = path.split("/")
     if "\0" in path or any(name in {"", ".", ".."} for name in names):
         raise InvalidArgument("dwctl.unsafe_key", "a path cannot contain `..`, `.` or an empty name")

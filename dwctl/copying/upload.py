@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 PART_BYTES = 64 * MIB
-"""The multipart threshold and part size. It bounds what an interruption resends, and grows to stay within PARTS_MAX."""
+"""The multipart threshold and the part size, which bounds the data resent after an interruption.
+
+Parts are larger if a file would otherwise need more than PARTS_MAX.
+"""
 PARTS_MAX = 10_000
 
 

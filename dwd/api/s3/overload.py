@@ -14,7 +14,7 @@ from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget, Lease
 
 REQUESTS_MAX = 16
-"""Up to this many concurrent requests never queue. Additional requests share the same number of slots."""
+"""Up to this many concurrent requests never queue. Further requests queue for another REQUESTS_MAX slots."""
 OF_ONE_METHOD_MAX = 12
 """The slot limit per method, so that large uploads leave room for reads and probes."""
 WAIT_SECONDS = 20.0

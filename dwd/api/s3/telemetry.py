@@ -74,7 +74,10 @@ _BUCKET_OUT = metrics.counter(
 )
 
 ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
-"""These errors are not logged by default. They protect disk space and anyone can cause them, so logs would fill it."""
+"""Errors that are counted, but not logged by default.
+
+These refusals save disk space, and anyone can cause them. Logging each would use up the space that they save.
+"""
 _LOG = structlog.get_logger("dwd.gateway")
 ANSWERS = frozenset({404, 409, 412, 416})
 """These statuses answer a valid request. Every other 4xx says that the request was not valid, and so does 501."""
