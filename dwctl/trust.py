@@ -1,7 +1,7 @@
 """Keeps the context's trusted CAs in sync with the cluster.
 
-During a rotation, both CAs are trusted. A stale node must not remove the new one, so CAs newer than all that it reports
-are kept.
+During a rotation, both CAs are trusted. A stale node must not remove the new CA. So a CA is kept if it is newer than
+every CA that the node reports.
 """
 
 from __future__ import annotations
@@ -69,7 +69,10 @@ def is_certificate_of(context: ClusterContext, authority: str) -> bool:
 
 
 def merge(present: bytes, received: bytes) -> bytes:
-    """Returns the received CAs, then any present CAs that are newer. Raises ValueError for invalid PEM."""
+    """Returns the received CAs, then the present CAs that are newer than all of those.
+
+    Raises ValueError for invalid PEM.
+    """
     from cryptography import x509
 
     reported = x509.load_pem_x509_certificates(received)

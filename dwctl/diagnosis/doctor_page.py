@@ -52,7 +52,10 @@ def summary(found: diagnosis_pb2.RunChecksReply) -> str:
 
 
 def needs_attention(found: diagnosis_pb2.RunChecksReply) -> bool:
-    """Returns whether any check is critical, has a warning, or lacked data. Advice alone does not count."""
+    """Returns whether any check is critical, has a warning, or lacked data.
+
+    A check that lacked data counts because it proves nothing. Advice alone does not count.
+    """
     return any(check.state in {"critical", "warning"} or check.missing for check in found.checks)
 
 

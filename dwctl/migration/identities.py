@@ -320,7 +320,10 @@ def _sanitize_name(kind: str, name: str) -> str:
 def _list_extra_rights(
     user: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]
 ) -> Iterator[str]:
-    """Yields the keys and rights that a user has beyond the export. A migrated user may also have dwd keys."""
+    """Yields the keys and rights that an existing user has beyond the export.
+
+    An already migrated user is allowed to have keys created in dwd.
+    """
     exported = {key.id for key in keys}
     is_moved = any(key.id in exported for key in user.keys)
     others = (key.id for key in user.keys if key.enabled and key.id not in exported)
