@@ -36,8 +36,8 @@ class ClockSkew:
 
 
 def estimate_skew(own: float, others: Sequence[float], *, voters: int, error_ms: float) -> ClockSkew | None:
-    """Estimates the local clock's skew. Returns None without another clock, or without a majority of `voters`
-    (including this node).
+    """Estimates the local clock's skew. Returns None unless it knows at least one other clock, and the clocks of a
+    majority of `voters` (including this node).
 
     `error_ms` bounds how far the reading of another clock may be from the truth.
     """

@@ -83,7 +83,10 @@ class LogView:
         return self._run_term[bisect_right(self._run_first, index) - 1]
 
     def last_at_or_below(self, index: int, term: int) -> tuple[LogIndex, Term]:
-        """Returns the last position up to `index` whose term is at most `term`. A compacted one has term 0."""
+        """Returns the last position up to `index` whose term is at most `term`.
+
+        Below the compacted position the term is unknown, and is returned as 0.
+        """
         position = min(index, self.last_index)
         run = bisect_right(self._run_first, position) - 1
         while run >= 0 and self._run_term[run] > term:

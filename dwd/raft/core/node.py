@@ -68,7 +68,8 @@ class Node:
     ) -> None:
         """Starts a replica from its durable state. `snapshot` is the compacted position, and `entries` is the log after
         it. `applied` and `applied_configuration` come from the state machine. `applied` must lie within
-        [snapshot.index, last entry], so a database that is ahead of its log must reset the log first.
+        [snapshot.index, last entry]. If the database is ahead of its log, first reset the log to the database's
+        position.
 
         A new group starts everywhere with the same `snapshot`: index 0, term 0 and the first configuration; a replica
         that is to be added as a learner starts with EMPTY_SNAPSHOT. Raises InvariantViolation when these contradict
@@ -179,7 +180,10 @@ class Node:
         check(self._state)
 
     def report_unreachable(self, replica: ReplicaId) -> None:
-        """Reports a broken stream to or from `replica`. A leader probes it, and its followers stop waiting for it."""
+        """Reports a broken stream to or from `replica`.
+
+        A leader probes that peer. A follower whose leader is `replica` stops waiting for the election timeout.
+        """
         elect.report_unreachable(self._state, replica)
         check(self._state)
 

@@ -51,7 +51,10 @@ def _supersedes(new: SnapshotOffer, running: SnapshotOffer | None) -> bool:
 
 
 def fetched(state: State, meta: SnapshotMeta) -> None:
-    """Installs the fetched snapshot if it is still needed. A snapshot's position is always committed."""
+    """Installs the fetched snapshot if it is still needed.
+
+    Its position is committed, because a state machine holds only committed entries.
+    """
     state.offer = None
     if state.role is Role.LEADER or meta.index <= state.commit:
         return
