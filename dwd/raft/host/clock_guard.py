@@ -33,7 +33,9 @@ SAMPLE_SECONDS = 10.0
 RENEW_SECONDS = 5.0
 """How often each peer is polled while the local clock is correct."""
 QUIET_SECONDS = 55.0
-"""Extends both intervals in an idle cluster. A node detects its own clock jump and wakes the cluster."""
+"""Added to SAMPLE_SECONDS and RENEW_SECONDS in an idle cluster. A node detects its own clock jump and wakes the
+cluster.
+"""
 ERROR_MS_MAX = 200.0
 """Samples with a larger error, measured as half the round trip, are ignored."""
 RIGHT_SECONDS = 3.0
@@ -116,7 +118,7 @@ class ClockGuard:
         return not trusted or sample is None or self._clock.monotonic() - sample.asked_at >= renew_seconds
 
     def heard(self, node: NodeId, unix_ms: int, *, asked_at: float, answered_at: float) -> None:
-        """Records a peer's clock reading, taken between the two monotonic times."""
+        """Records a peer's clock reading, taken between `asked_at` and `answered_at` (monotonic seconds)."""
         error = (answered_at - asked_at) * 500
         if error <= ERROR_MS_MAX and node in self._peers:
             middle = (answered_at + asked_at) * 500

@@ -42,7 +42,7 @@ from dwd.raft.transport import NODES, Activity, Beat, Nap, NapReply, Transport
 LOOK_TICKS = 5
 """The interval between scans for idle groups."""
 ASK_TICKS_SHARE = 3
-"""The leader waits for agreement for the minimum election timeout divided by this, so no member campaigns."""
+"""The leader waits at most 1/ASK_TICKS_SHARE of the minimum election timeout for agreement, so no member campaigns."""
 DEAD_TIMEOUTS = 3
 """Election timeouts of silence after which a node's members are left out."""
 DIGESTS_MAX = 3
