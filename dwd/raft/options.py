@@ -68,7 +68,10 @@ class HostOptions:
             raise InvariantViolation("host options must be positive")
 
     def node_options(self, group: GroupId) -> NodeOptions:
-        """Returns the options of a group's core. The control group delays no appends, as every node reads it."""
+        """Returns the options of a group's core.
+
+        The control group delays no appends, because every node reads its own replica.
+        """
         return NodeOptions(
             tick_ms=self.tick_ms,
             election_ticks_min=self.election_ticks,

@@ -221,7 +221,10 @@ class Lifecycle:
         _log.info("replica created", group=group, replica=replica, witness=witness)
 
     async def _open_or_mark_broken(self, log: RecoveredLog) -> None:
-        """Opens a replica, or marks it broken. Broken files stay until replaced, since they may be the last copy."""
+        """Opens a replica, or marks it broken.
+
+        A broken replica's files stay until a leader has it replaced, since they may be the last copy.
+        """
         try:
             if log.doubt is Doubt.CORRUPT:
                 raise Corrupt("raft.log_corrupt", "the log of this replica has gaps", group=log.group)

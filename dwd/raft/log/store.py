@@ -132,7 +132,7 @@ class RaftLog:
         return cls(files=files, opened=opened, options=options, on_fatal=on_fatal, start_worker=start_worker)
 
     def recovered(self) -> Mapping[GroupId, RecoveredLog]:
-        """Returns the recovered logs. A group's is dropped at its first compaction, reset or removal."""
+        """Returns the recovered logs. Each is kept until its group's first compaction, reset or removal."""
         return self._recovered
 
     def release_recovered(self) -> None:

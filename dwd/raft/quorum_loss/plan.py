@@ -54,7 +54,7 @@ class ReplicaReport:
     doubtful: bool
     """Its log lost its tail: it may lack what it acknowledged."""
     unfit: str
-    """Why the group cannot be recovered from it (broken, quarantined, no data), or empty if it can."""
+    """Why this replica cannot restore the group (broken, quarantined, no data), or empty if it can."""
     members: tuple[GroupMember, ...]
     outgoing: tuple[ReplicaId, ...]
 
