@@ -179,7 +179,10 @@ class Transport(Protocol):
     async def start(self, handler: TransportHandler) -> None: ...
 
     def send(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
-        """Queues messages for `node`, or drops them if the queue is full. Appends and others are ordered separately."""
+        """Queues messages for `node`, or drops them if the queue is full.
+
+        Order is preserved among appends and among urgent messages, but not between the two.
+        """
         ...
 
     def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:

@@ -12,7 +12,7 @@ Layout of the directory:
 Faults and their effects:
 
     a sync or a write fails            FAILED: nobody knows what the disk holds; nothing is written until a restart
-    reads fail at READ_ERRORS_MAX places   FAILED; earlier unreadable ones count as corrupt, and repair replaces them
+    reads fail at READ_ERRORS_MAX places   FAILED; until then, unreadable fragments count as corrupt and are repaired
     no descriptors or memory left      Busy: the request is refused, but is not a device error
     the marker is missing or changed   FAILED, until the directory is back
     the file system takes no writes    READ_ONLY: reads go on
@@ -198,8 +198,8 @@ class Device:
         await self._run_append(self._writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
 
     async def delete_leftovers(self, keys: Sequence[FragmentKey]) -> None:
-        """Deletes the fragments that repair did not write. After REPAIRED_MAX repairs that is unknown, so nothing is
-        deleted and the leftovers become orphans.
+        """Deletes the fragments that repair did not write. After REPAIRED_MAX repairs the device stops tracking them,
+        so nothing is deleted and the leftovers become orphans.
         """
         if len(self._repaired) < REPAIRED_MAX:
             await self.delete([key for key in keys if key not in self._repaired])

@@ -31,7 +31,10 @@ _READ = metrics.counter(
 
 
 def choose_quiet_seconds(period_days: float) -> float:
-    """Returns the sleep interval on an idle node. It is too short to lose credit or make a pass late."""
+    """Returns the sleep interval on an idle node.
+
+    The interval is short enough that no read allowance is lost and no pass ends late.
+    """
     return min(CREDIT_SECONDS_MAX / 2, period_days * DAY_SECONDS / 1_000)
 
 
