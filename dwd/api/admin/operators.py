@@ -1,6 +1,6 @@
 """Adds, renews and revokes operators. Private keys stay with the operator; this module signs certificate requests.
 
-Every change is recorded in the daemon's log, the control group and the audit log.
+Every change is recorded, with who requested it, in the daemon's log, the control group and the audit log.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ async def revoke_operator(context: AdminContext, name: str, *, by: str) -> Opera
 
 
 async def issue_operator(context: AdminContext, peer: Peer, name: str, role_wanted: str, request: bytes) -> Issued:
-    """Issues a certificate to an operator whose own has expired or was lost.
+    """Issues a new certificate to an operator whose certificate has expired or was lost.
 
     The caller must hold this node's key. A new operator key invalidates the old one. The operator keeps their scope,
     even after a revocation, unless they become an admin.

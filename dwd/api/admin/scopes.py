@@ -92,7 +92,10 @@ def covers_job(scope: Sequence[str], job: JobRow) -> bool:
 
 
 def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
-    """Raises PermissionDenied access.scope for a job outside the scope. The middleware sees only the job's name."""
+    """Raises PermissionDenied access.scope for a job outside the caller's scope.
+
+    Call it once the job is looked up, because the middleware sees only the job's name.
+    """
     if not covers_job(scope := scope_of(view, peer.name, peer.key), job):
         raise _make_scope_error(peer.name, scope)
 

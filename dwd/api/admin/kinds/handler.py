@@ -115,7 +115,7 @@ class Handler(ABC, Generic[E]):
         return wanted
 
     def keep_disabled(self, name: str, wanted: E, current: E | None) -> E:
-        """Keeps a disabled entry disabled unless the file explicitly enables it, because it may have leaked."""
+        """Keeps an entry disabled unless the file explicitly enables it. It may have been disabled after a leak."""
         if getattr(current, "enabled", True) or not isinstance(wanted, Entry) or "enabled" in wanted.model_fields_set:
             return wanted
         self.warnings.append(f"{name} stays disabled, unless the file says `enabled: true`")

@@ -18,7 +18,10 @@ CONTACT_SECONDS = 8.0
 
 
 def can_contact(handler: Handler[Any], remote: str) -> bool:
-    """Returns whether planning may contact the remote. One that the file changes requires permission to set remotes."""
+    """Returns whether planning may contact the remote.
+
+    If the file adds or changes the remote, the caller needs permission to set remotes.
+    """
     if remote in handler.planned.get("remotes", {}):
         return handler.may_call("Remotes/SetRemote")
     return handler.view.remote(remote) is not None

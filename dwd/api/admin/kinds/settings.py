@@ -84,7 +84,7 @@ class SettingHandler(Handler[str]):
         return self._plan(name, None)
 
     async def combine(self, calls: list[Call]) -> list[Call]:
-        """Merges the changes into batches, because settings constrain each other and must be validated together."""
+        """Merges changes into batches. Settings constrain each other, so they are validated and changed together."""
         changes = [change for call in calls if call.method == _CHANGE for change in call.fields["wishes"]]
         if not changes:
             return calls
