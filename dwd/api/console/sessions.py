@@ -20,7 +20,7 @@ from dwd.net.pki.peers import Peer
 
 SESSIONS_MAX = 256
 SESSIONS_PER_PERSON_MAX = 16
-"""A further session evicts that user's least recently used one, so nobody can evict another user's."""
+"""At this limit, a new session evicts the same user's least recently used session, never another user's."""
 LIFE_SECONDS = DAY_SECONDS
 """A session ends after this time however much it is used."""
 LINKS_MAX = 256

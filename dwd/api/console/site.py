@@ -203,7 +203,10 @@ class Site:
         return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
 
     async def _stream_while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
-        """Yields chunks while the session is authorized. After its first, empty chunk, closing it closes `chunks`."""
+        """Yields an empty chunk, then `chunks` while the session is authorized.
+
+        After the empty chunk, closing this generator also closes `chunks`.
+        """
         async with aclosing(chunks):
             yield b""
             async for chunk in chunks:

@@ -30,7 +30,10 @@ def _decode_selection(value: str) -> dict[str, str]:
 
 
 async def delete_selected(view: View, form: Arguments) -> Done:
-    """Deletes the selection, continuing past failures. Then raises Conflict with the first few, if any failed."""
+    """Deletes the selected objects, continuing past failures.
+
+    If any failed, it then raises Conflict, which names the first few.
+    """
     query = dict(view.arguments)
     bucket = query.pop("bucket")
     selected = [_decode_selection(value) for name, value in form.items() if name.startswith("selected.")]

@@ -63,7 +63,10 @@ class Problem(Document):
 
 
 def _read_field_docstrings(model: type) -> Iterator[tuple[str, str]]:
-    """Yields each field's name and docstring. It uses the loader, because an upgrade may have replaced the file."""
+    """Yields each field's name and docstring.
+
+    The source comes from the module's loader, because an upgrade may have replaced the file.
+    """
     loader: Any = sys.modules[model.__module__].__loader__
     classes = (
         node for node in ast.walk(ast.parse(loader.get_source(model.__module__))) if isinstance(node, ast.ClassDef)
