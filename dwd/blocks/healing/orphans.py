@@ -207,7 +207,9 @@ class OrphanWorker:
             _log.info("orphans removed", device=hex_id(device.id), count=len(garbage))
 
     async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
-        """Returns the shards' times, or the uptime if the `BlockOwner` was written for release 1.2."""
+        """Returns the shards' times, or the uptime if the `BlockOwner` was written for release 1.2 and cannot read
+        them.
+        """
         has_times = hasattr(self._owner, "read_times")
         times = await self._owner.read_times(owners, deadline=self._new_deadline()) if has_times else None
         return times or [int(self._clock.monotonic() * 1000)]

@@ -115,7 +115,10 @@ class RebuildCheck:
             after = rows[-1].block
 
     def _is_row_lost(self, row: StoredBlock) -> bool:
-        """Returns whether the block would be lost. A missing fragment is no source, but may be on an absent device."""
+        """Returns whether the block would be lost.
+
+        A fragment marked as missing cannot be used to rebuild, but an absent device may still have it.
+        """
         homes = locations(self.topology, replace(row, missing=()))
         maybe_held = [homes[index] for index in row.missing if homes.get(index) in self.absent]
         return self._is_lost(row.profile, [*locations(self.topology, row).values(), *maybe_held])
