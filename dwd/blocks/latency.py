@@ -163,7 +163,10 @@ class Latencies:
             self._learn(record, now - began)
 
     def usable(self, device: DeviceId, *, came_back_ms: int = 0) -> bool:
-        """Returns False while the breaker is open. It resets if the device came back (Unix ms) after it opened."""
+        """Returns False while the device's circuit breaker is open.
+
+        The breaker resets if `came_back_ms` (Unix ms) shows that the device came back after the breaker opened.
+        """
         record = self._records.get(device)
         if record is None or record.breaker.state is BreakerState.CLOSED:
             return True

@@ -123,7 +123,9 @@ class RepairWorker:
         await self._tasks.close()
 
     def _hand_out(self) -> None:
-        """Starts batches up to the limits. Urgent ones are counted separately, so they skip throttled work."""
+        """Starts batches up to the limits. Urgent batches are counted separately, so they never wait for throttled
+        work.
+        """
         while True:
             urgent = self._queue.exposed_wait()
             counts = Counter(target for target, exposed in self._batches.values() if exposed == urgent)

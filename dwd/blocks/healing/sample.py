@@ -102,7 +102,10 @@ class SampleWorker:
         return Progress.IDLE
 
     async def _draw(self, group: GroupId) -> OwnedBlock | None:
-        """Returns the first block from a random placement on, or None if there is none or it is in a remote tier."""
+        """Picks a random placement, and returns the first block at or after it.
+
+        Returns None if there is no such block, or if it is in a remote tier.
+        """
         for first in (self._rng.below(PLACEMENTS), 0):
             page = await self._catalogue.block_page(
                 group,

@@ -53,7 +53,10 @@ def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, .
 
 
 def predict_drain_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
-    """Predicts conversions, except those that only add parity, since a drain can finish without them."""
+    """Predicts a drain's conversions, except those that only add parity.
+
+    If there is no space for the added parity, blocks move unchanged and the drain still finishes.
+    """
     domains = layout_domains(after)
     return tuple(
         replace(load, converted=None)

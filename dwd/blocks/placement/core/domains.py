@@ -20,7 +20,8 @@ DEVICES_MAX = 65_535
 
 @frozen
 class Domains:
-    """The cluster's shape: node n of zone z has `zones[z][n]` devices, at least 1. No zones counts as one zone.
+    """The cluster's shape: node n of zone z has `zones[z][n]` devices, at least 1. A cluster without zones counts as a
+    single zone.
 
     `racks[z][r]` counts the devices of racks likewise. It is empty where every zone is one rack.
     """

@@ -47,7 +47,8 @@ class Kind(Enum):
 
 @frozen
 class Profile:
-    """A redundancy scheme. The first `data` fragments are slices of the block, and any `data` can rebuild it.
+    """A redundancy scheme. The first `data` fragments are slices of the block. Any `data` fragments can rebuild the
+    block.
 
     Replication is the case data = 1, where every fragment is the whole block.
     """
