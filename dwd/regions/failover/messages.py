@@ -53,7 +53,7 @@ class AskStanding(Ask[RegionStanding]):
     without_accounts: bool = False
     """Skips the account comparison. That needs a reverse call, which can fail briefly after a region joins."""
     check_disks: bool = False
-    """Fails with geo.old_disks while the region is catching up, or if a target proves that it must."""
+    """Fails with geo.old_disks while the region is catching up, or if a target proves that its disks are outdated."""
     bucket: str = ""
     """Only the changes of this bucket count. Release 1.1 counts those of all buckets."""
 

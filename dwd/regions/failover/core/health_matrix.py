@@ -103,7 +103,7 @@ class Matrix:
         return Risk(operations=backlog.operations, bytes=backlog.bytes, rpo_ms=backlog.age_ms)
 
     def lease_ms(self, region: Region) -> int:
-        """Returns how long the region last reported it accepts writes without a majority. 0 means indefinitely."""
+        """Returns how long the region accepts writes without a majority, by its last report. 0 means indefinitely."""
         report = self._outlook.by(region.number)
         return 0 if report is None else report.lease_ms
 

@@ -142,7 +142,10 @@ def corrected(charter: FederationConfig, name: str, risk: Risk) -> FederationCon
 
 
 def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> FederationConfig:
-    """Reopens a fenced region as a secondary, if its epoch is still that of `proven`, in which it caught up."""
+    """Reopens a fenced region as a secondary, if its epoch is still that of `proven`.
+
+    Replication must have caught up in both directions during that epoch.
+    """
     region = charter.numbered(proven.number)
     if (region.state, region.epoch) != (RegionState.FENCED, proven.epoch):
         return charter
@@ -225,7 +228,10 @@ def _update_regions(config: FederationConfig, *changed: Region) -> FederationCon
 
 
 def _store_record(config: FederationConfig, record: Failover) -> FederationConfig:
-    """Adds or replaces a record. Over the limit, drops the oldest that is not running or the last automatic one."""
+    """Adds or replaces a record.
+
+    Over the limit, it drops the oldest record, but never a running failover or the last automatic failover.
+    """
     records = list({entry.name: entry for entry in (*config.failovers, record)}.values())
     if len(records) > RECORDS_MAX:
         needed = [entry for entry in records if entry.manner is FailoverKind.AUTOMATIC][-1:]
