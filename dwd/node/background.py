@@ -92,7 +92,10 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """Owns the workers, which `start` runs once addresses are known. Callers from 1.2 omit `disks` and `copy`."""
+    """Owns the background workers. Call `start` once the node knows its addresses.
+
+    Programs written for release 1.2 omit `disks` and `copy`.
+    """
 
     node_context: NodeContext
     network: Network

@@ -160,7 +160,10 @@ class Resharder:
         return False
 
     async def _read_state(self, change: Resharding, parent: GroupId) -> ShardStanding:
-        """Reads the parent's state. Near the switch it uses a read round, so that a follower applies all commits."""
+        """Reads the parent's state.
+
+        Near the switch it uses a read round, which makes a follower apply committed entries without the usual delay.
+        """
         standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
         if standing.closed_for or not _may_close(change):
             return standing
@@ -276,7 +279,7 @@ def _may_close(change: Resharding) -> bool:
 
 
 def _guard_copy(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
-    """Runs `work`, and turns StorageFailed into Busy. A failed copy must not stop the healthy replica."""
+    """Runs `work`, and turns StorageFailed into Busy. A failed copy must not stop the replica, whose file is intact."""
     try:
         return work(mirrors)
     except StorageFailed as error:

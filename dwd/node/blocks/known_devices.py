@@ -19,7 +19,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class KnownDevices:
-    """The contents of devices.json. If the file exists but is unreadable, `is_damaged` is set and it starts empty."""
+    """The contents of devices.json. An unreadable file counts as empty, and sets `is_damaged`."""
 
     def __init__(self, file: Path) -> None:
         self._file = file

@@ -35,7 +35,10 @@ class ChangeBudget:
         return max(0.0, gap_seconds - abs(now_ms - self.changed_unix_ms) / 1_000)
 
     def allows(self, keys: int, budget: int, now_ms: int) -> bool:
-        """Returns whether the keys fit the budget. The day's first change always does, so a lone shard can split."""
+        """Returns whether the keys fit the budget.
+
+        The day's first change is always allowed, or a cluster's only shard could never be split.
+        """
         spent = self.spent(now_ms)
         return not spent or spent + keys <= budget
 
