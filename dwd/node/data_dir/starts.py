@@ -61,7 +61,7 @@ class StartTokens:
     def renew(self, directory: Path) -> None:
         """Writes a new token, which marks the directory as current. Raises StorageFailed.
 
-        Call this only after the response to `is_old` is durable.
+        Call this only after any action taken because of `is_old` is durable.
         """
         present, new = self._read_token(directory), self._rng.token_bytes(TOKEN_BYTES).hex()
         self._save(directory, [present, new])

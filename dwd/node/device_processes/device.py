@@ -169,7 +169,10 @@ class DeviceProcess:
         _ = self._require_child()
 
     def pass_on(self, connection: socket.socket, stream: NewStream) -> asyncio.Future[None]:
-        """Sends the socket to the process. Returns a future that completes when it exits. Raises Unavailable."""
+        """Sends a copy of the socket to the process. Raises Unavailable.
+
+        Returns a future that completes when the process exits.
+        """
         child = self._require_child()
         try:
             _ = socket.send_fds(child.streams, [to_json(stream)], [connection.fileno()])

@@ -59,7 +59,10 @@ class RebuildDispatcher:
         return await self.fallback.rebuild(order, deadline=deadline)
 
     def _choose_process(self, order: RebuildOrder) -> DeviceProcess | None:
-        """Returns the first serving target's process. It writes to all local targets, which 1.2 may mix in an order."""
+        """Returns the process of the first target device that is serving.
+
+        An order from release 1.2 may name several of a node's devices. That one process then writes to all of them.
+        """
         for block in order.blocks:
             targets = [target.device for target in block.make]
             process = self.processes.get(maker_of(block.owned.stored, targets)) if targets else None

@@ -34,7 +34,7 @@ READ_SECONDS = 10.0
 PAGE = 500
 WAIT_SECONDS = 0.2
 ADOPTED_WITHIN = 100
-"""How often a step polls for the new keyring to reach this node, before it fails and is retried later."""
+"""How many times a step polls for the new keyring to reach this node, before the step fails and is retried later."""
 
 
 class Control(Protocol):

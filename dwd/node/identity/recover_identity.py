@@ -1,16 +1,17 @@
 """Implements `dwd recover-identity`, which issues a one-day certificate after all nodes' certificates expired.
 
-No group can start then, so nobody can be asked to sign. But this node has all that it takes: its own database of
-control holds the authority's key, sealed with the cluster's keys, and its sealing key opens those. What is made here
-begins when the certificate before it began, so that it counts on machines whose clocks are not set yet; it lasts a
-day. With as many nodes as make a quorum started again, each renews its certificate as always
-(dwd.node.identity.renewal).
+No group can start then, so the cluster cannot sign. But the local control database holds the CA key, encrypted with the
+cluster's keys, and this node's sealing key decrypts those. The new certificate is backdated to the start of the old
+one, so that machines with unset clocks accept it. Once a quorum of nodes has restarted, each renews its certificate as
+usual (`dwd.node.identity.renewal`).
 
-Invariants: nothing is signed while the daemon runs, for a node that was removed, or for one whose certificate is valid;
-what is done is on record before it counts.
-Hazard: a clock that is ahead makes every certificate look as if it had run out. What can be told of the clock here is
-told; that it is right, only the operator knows.
-Hazard: this node's database may be behind the cluster. Whoever reads it must hold the claim on the data directory.
+Invariants: nothing is signed while the daemon runs, for a removed node, or for a node with a valid certificate. A
+recovery is recorded before it takes effect.
+
+Hazard: a clock that is ahead makes every certificate look expired. The command reports its clock checks, but only the
+operator can know that the clock is right.
+
+Hazard: this node's database may be behind the cluster. Readers must hold the lock on the data directory.
 """
 
 from __future__ import annotations

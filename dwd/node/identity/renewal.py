@@ -118,7 +118,10 @@ class CertificateWorker:
         return life_of(load_certificate(authority)).begins_unix_ms < issued and not self._is_fresh()
 
     async def _trust(self, topology: Topology) -> None:
-        """Trusts the CAs that the control group lists. Drops others once that list is fresh, except the issuer."""
+        """Trusts the CAs that the control group lists.
+
+        Once that list is fresh, drops all other CAs except the issuer of this node's certificate.
+        """
         present = self._own.identity.credential.authority
         wanted = [ca for ca in topology.authorities() if not self._is_superseded(ca)]
         named = {authority_name(ca) for ca in wanted}

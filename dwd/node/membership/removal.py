@@ -1,13 +1,13 @@
 """Detects that this node was removed from its cluster, and keeps it from running again.
 
-Others refuse its certificate from the moment they know of the removal, so it may never hear of it through its own
-copy of control. A node that hears of nobody asks the ones it knows; who knows better answers `node.removed`. Then it
-writes that down and ends, and ends again at every start:
+Others refuse its certificate from the moment they know of the removal, so the news may never reach its own
+control state. A node without peer contact asks its known peers, which answer `node.removed` if it was removed. It then
+records the removal and exits, and exits again at every start:
 
     identity_dir/removed.json   {"format": 1, "cluster_id": ..., "node_id": ..., "unix_ms": ..., "told_by": node id}
 
-Its directories are left alone: what lies there is for people to look at. Invariant: one that was not told so by a
-node of its cluster (over mutual TLS), or by its own copy of control, never takes itself for removed.
+Its directories are kept for inspection. Invariant: a node considers itself removed only if told so by a
+node of its cluster (over mutual TLS), or by its own copy of the control state.
 """
 
 from __future__ import annotations

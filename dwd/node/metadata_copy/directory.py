@@ -56,7 +56,10 @@ Send = Callable[[Request], Awaitable[Reply]]
 
 
 class CopyDirectory:
-    """The metadata copy on one device. It may use half of the reserve, so that it works on a full disk."""
+    """The metadata copy on one device.
+
+    It may use half of the device's reserve, so that copying continues after clients have filled the disk.
+    """
 
     def __init__(
         self, files: Files, device: Path, cluster: ClusterId, device_id: DeviceId, reserve_share: float

@@ -23,7 +23,10 @@ class NodeFiles:
 
 
 def read_node_files(files: Files, paths: Paths) -> NodeFiles:
-    """Reads the files. Raises StorageFailed if a required one is missing, so that a loss is never copied."""
+    """Reads the node's files.
+
+    Raises StorageFailed if a required file is missing, so that a lost directory never overwrites its copy.
+    """
     optional = (paths.known_devices, paths.peers, paths.addresses, paths.recovered, paths.restore_order)
     required = (paths.keyring, *(paths.identity / name for name in (AUTHORITY_FILE, NODE_FILE, IDENTITY_FILE)))
     migrations = files.list(paths.migrations) if files.exists(paths.migrations) else []

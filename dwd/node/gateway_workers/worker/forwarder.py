@@ -38,7 +38,7 @@ class Forwarder:
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the daemon must handle the request.
 
-        While any caller is suspect, all POST forms are forwarded. Their signer is in the body, which is read too late.
+        While any caller is suspect, all POST forms are forwarded. The signer is in the body, read too late to forward.
         """
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
 
