@@ -38,7 +38,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 WAITING_MAX = 100_000
-"""The limit on tracked blocks that wait only for unavailable devices. Others are harmlessly deleted again."""
+"""The most blocks tracked as waiting only for unavailable devices. An untracked block is harmlessly deleted again."""
 IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
 """Allows for clock skew between leaders."""
