@@ -108,7 +108,7 @@ class Matrix:
         return 0 if report is None else report.lease_ms
 
     def is_lost(self, region: Region, seconds: int) -> bool:
-        """Returns whether no region reaches it, and a majority of all regions has failed to for `seconds`."""
+        """Returns whether no region reaches `region`, and a majority of regions has not reached it for `seconds`."""
         probes = self.observations(region).values()
         missing = sum(probe.silent_ms >= seconds * 1000 for probe in probes)
         return 2 * missing > len(self.names) and not any(probe.hears for probe in probes)
