@@ -92,10 +92,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """Owns the background workers. Call `start` once the node knows its addresses.
-
-    Programs written for release 1.2 omit `disks` and `copy`.
-    """
+    """Owns the workers. Call `start` once addresses are known. Programs for release 1.2 omit `disks` and `copy`."""
 
     node_context: NodeContext
     network: Network
