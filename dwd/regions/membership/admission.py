@@ -57,8 +57,9 @@ class RegionAdmission:
 
 
 def admitted(region: Region, epoch: int, audience: Audience) -> Region:
-    """Returns the region if it may send the request. Rejects removed regions and stale epochs unless `audience` allows
-    them.
+    """Returns the region if it may send the request.
+
+    Rejects removed regions and stale epochs unless `audience` allows them.
     """
     if region.state is RegionState.REMOVED and audience < Audience.REMOVED:
         raise PermissionDenied(

@@ -5,7 +5,7 @@ group keeps its votes. Any node of any region proposes. There is no leader, so n
 
 Invariants:
 * all regions that have a revision have the same config under it, as long as no member lies;
-* a data-region list that only a witness reports is never learned, accepted or proposed, nor is an older one.
+* a data-region list that only a witness reports is never learned, accepted or proposed; the list never reverts.
 
 Hazard: a region that returns with old disks has forgotten its votes. That matters only for a revision undecided then.
 Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-federation-configuration-by-paxos.md.

@@ -35,7 +35,7 @@ class BlockProgress:
 
 
 SendOneBlock = Callable[[PlacedBlock, BlockProgress, BlockProgress], Awaitable[Acknowledgement]]
-"""Sends one block, given the previous block's progress and its own. It sets `sent` on its own."""
+"""Sends one block, given the previous block's progress and this block's. It sets `sent` on the latter."""
 
 
 class _BlockRejected(Exception):

@@ -96,7 +96,10 @@ class BucketDiff:
 
 @frozen
 class Comparison:
-    """Compares one bucket and records the results in `found`. With `mend`, missing versions are resent."""
+    """Compares one bucket and records the results in `found`.
+
+    With `mend`, a version that either region lacks enters the other region's retry queue.
+    """
 
     trees: Trees
     links: Links

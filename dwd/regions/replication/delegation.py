@@ -48,8 +48,9 @@ class Delegates:
             return None
 
     def forget_failures(self, region: RegionId) -> None:
-        """Stops skipping failed nodes. Call it when this node cannot reach the region either, as they were not at
-        fault.
+        """Stops skipping failed nodes.
+
+        Call it when this node cannot reach the region either, since the other nodes were then not at fault.
         """
         self._avoided_until = {key: until for key, until in self._avoided_until.items() if key[1] != region}
 

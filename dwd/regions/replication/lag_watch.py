@@ -71,7 +71,7 @@ class _Scan:
 
 
 class LagWatch:
-    """A `Worker` that caches the result of `dwd.regions.replication.lag.backlogs` in `backlogs`."""
+    """A `Worker` that caches `dwd.regions.replication.lag.backlogs` in `backlogs`, which is `age_seconds` old."""
 
     name = "geo.lag"
 

@@ -153,7 +153,10 @@ class ObjectReplicator:
         return self.room.holding(size, deadline=self.room.soon(SLOW_LINK_SECONDS), line=line)
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
-        """Sends a block that the shard's leader delegated. Raises DwError if it cannot be read or sent."""
+        """Sends a block that the shard's leader delegated, and has reserved in the leader's own window.
+
+        Raises DwError if the block cannot be read or sent.
+        """
         piece = await payload_codec.read_piece(self.context, order.placed, deadline=self._new_deadline())
         return await self._send_piece(order, piece)
 

@@ -85,7 +85,7 @@ class Quorum:
         self._row, self._key, self._deadline = row, key, deadline
         self._peers_needed = (len(peers) + 1) // 2
         self._floor = 0
-        """The version from which on this region has everything that a majority has."""
+        """This region has everything that a majority has, starting at this version."""
         self._last_pages: dict[str, dict[Slot, SharedEntry]] = {}
         """The last page of each region that has answered."""
 

@@ -113,7 +113,10 @@ class RemoteVersion:
         return payload_codec.own_content(keys, self.row, key, reply.content), inline
 
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
-        """Yields the bytes of a range. A started download survives a restart of the source, which pins it again."""
+        """Yields the bytes of a range.
+
+        A started download survives a restart of the source region: its next request pins the version there again.
+        """
         position, clock, first_failed = wanted.start, self.context.clock, math.inf
         while position < wanted.end:
             deadline = self.room.soon(SLOW_LINK_SECONDS)

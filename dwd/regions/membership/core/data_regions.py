@@ -16,7 +16,7 @@ UNVOUCHED = "federation.unvouched"
 
 
 def regions_digest(charter: FederationConfig) -> str:
-    """Returns a hash of the data-region list. It covers every field of a region that `_digest_entry` keeps."""
+    """Returns a hash of the data-region list. It covers any new field of a region, unless `_digest_entry` drops it."""
     roster = (
         charter.identity,
         charter.roster_revision,
@@ -50,7 +50,7 @@ def unvouched(witness: Region, known: FederationConfig, told: FederationConfig) 
 
 
 def _strong_configs(charter: FederationConfig) -> list[Pact]:
-    """Returns the strong-bucket configs without their states. They decide which regions receive objects and keys."""
+    """Returns the strong-bucket configs without their states. They decide which regions get objects, or only keys."""
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 
 

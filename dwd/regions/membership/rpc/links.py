@@ -218,8 +218,7 @@ class GrpcLinks:
         raise _unreachable_error(region, first_failure)
 
     async def knock(self, address: str) -> str:
-        """Checks that the address reaches this cluster's inter-region listener. Returns the problem, or an empty
-        string.
+        """Returns why the address does not reach this cluster's inter-region listener, or an empty string.
 
         TLS identifies the cluster. Only that listener rejects the cluster's own nodes with the codes of
         `RegionAdmission`.

@@ -185,8 +185,8 @@ class Purge:
     async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
         """Writes tombstones for conflict records that the peer has closed, so that catching up does not recreate them.
 
-        `overruled` maps each former winner to the write ID of its resolution. Its record cannot have been closed
-        earlier.
+        `overruled` maps each former winner to the write ID of its resolution. The winner's conflict record cannot have
+        been closed before that resolution.
         """
         local = await find_entries(
             self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._new_deadline()
@@ -211,7 +211,7 @@ class Purge:
         return forgotten or remote.has_deleted(local) or (self._predates_peer(local) and not remote.dot)
 
     def _predates_peer(self, entry: Sighting) -> bool:
-        """Returns whether the peer joined after the write. It may then never have had its tombstone or record."""
+        """Returns whether the peer joined after the write, and so may lack the write's tombstone or conflict record."""
         return stamp_ms(entry.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
 
     def _added_unix_ms(self) -> int:
