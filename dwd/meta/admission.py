@@ -80,7 +80,7 @@ def _is_storable(value: Any) -> bool:
 
 @functools.cache
 def _numeric_fields(kind: type[Any]) -> tuple[str, ...]:
-    """Returns the fields of a type that may contain integers. It is cached, since most fields are text or bytes."""
+    """Returns the fields of a type that may contain integers, so that the many text and bytes fields are skipped."""
     if not dataclasses.is_dataclass(kind):
         return ()
     hints = typing.get_type_hints(kind)

@@ -289,7 +289,7 @@ class Engine:
             return error
 
     def _migrate(self, command: SetVersion | MigrationCommand, at: At) -> Outcome:
-        """Applies a version or migration command. These bypass the caches, so they are flushed and reloaded."""
+        """Applies a version or migration command. It changes tables directly, so caches are flushed and reloaded."""
         self.flush()
         try:
             receipt, version = versioning.apply(self._tx, self._versions, self.version, command, at)

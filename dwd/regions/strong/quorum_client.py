@@ -133,10 +133,10 @@ class QuorumClient:
         head_start_seconds: float = 0.0,
         deadline: float,
     ) -> tuple[list[A], str]:
-        """Runs `act` until it succeeds for `needed` regions. Returns the results, possibly fewer, and the failure
-        reasons.
+        """Runs `act` until it succeeds for `needed` regions.
 
-        With `head_start_seconds`, the next region is tried only after that delay, or when the previous one finishes.
+        Returns the results, possibly fewer, and the reasons for the failures. With `head_start_seconds`, the next
+        region is tried only after that delay, or when the previous one finishes.
         """
         answers: list[A] = []
         missing = {region.name: "timed out" for region in regions}

@@ -73,10 +73,10 @@ class StrongReader:
             query = replace(query, after=changes[-1].key)
 
     async def catch_up(self, pact: Pact, voter: Region, after: str, *, deadline: float) -> tuple[str, bool]:
-        """Applies a page of the voter's changed keys, and acknowledges them. Keys whose data is unreachable stay
-        pending.
+        """Applies a page of the voter's changed keys, and acknowledges them.
 
-        Returns the next cursor (empty after the last page), and whether the voter now has no changes past `after`.
+        Keys whose data is unreachable stay pending. Returns the next cursor (empty after the last page), and whether
+        the voter now has no changes past `after`.
         """
         request = AskNews(query=self._query(pact, after))
         changes = (await self._quorums.ask(request, voter)).news

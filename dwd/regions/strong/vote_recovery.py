@@ -3,7 +3,7 @@
 Old disks look like good ones, so only a running process can know that nothing was lost.
 
 Invariants:
-* a node trusts its votes once it has relearned, or a recovered node of its region confirmed them after it started;
+* a node trusts its votes only if, since its start, it has relearned or a recovered local node has confirmed them;
 * every other holder aborts its running vote counts before any vote is copied. So a majority that includes a lost
   vote was complete by then, and another of its voters reports it;
 * a voter reports what it has even while it is recovering, so regions that start together do not wait for each other.

@@ -64,7 +64,8 @@ class Watermark:
     def covers(self, changed: Stamp) -> bool:
         """Returns whether the peer had acknowledged a change that was made at this position.
 
-        Positions follow other regions' timestamps, so they can be ahead of the clock. No copy starts within that skew.
+        Positions follow other regions' timestamps, so they can be ahead of the clock. No other copy of this region
+        starts within that skew.
         """
         unix_ms = stamp_ms(changed)
         in_uptime = any(span.from_unix_ms <= unix_ms <= span.until_unix_ms + SKEW_MS_MAX for span in self.uptimes)
