@@ -235,7 +235,7 @@ class NodeRegions:
         )
 
     async def await_first_check(self) -> None:
-        """Waits until this node has asked the other regions whether its disks were rolled back. Raises Unavailable."""
+        """Waits until this node has asked any other regions whether its disks were rolled back. Raises Unavailable."""
         if self._view.federation() is not None:
             clock = self.context.objects.clock
             await self.context.objects.regions.await_first_check(clock, deadline=clock.monotonic() + 2 * ASK_SECONDS)

@@ -72,7 +72,10 @@ class Verb(IntEnum):
 
 _MUTATING_VERBS = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})
 _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Verb.ANSWER)}
-"""The calls that are traced. Read rounds serve many requests, and forwarded requests take many calls, so neither is."""
+"""The calls that are traced.
+
+Read rounds are left out because each serves many requests, and forwarded requests because each takes many calls.
+"""
 
 
 @frozen(kw_only=False)

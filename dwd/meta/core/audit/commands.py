@@ -12,7 +12,10 @@ VERSION = 17
 RENEWAL_VERSION = 19
 """The first control group version in which all nodes support key changes, log restarts and new segment folders."""
 FOUNDED_KIND = "trail-group"
-"""The kind of control record that marks the audit group as created. Until then it accepts no members or records."""
+"""The kind of control record that marks the audit group as created.
+
+Until that record exists, the audit group accepts no members or records.
+"""
 
 
 @frozen

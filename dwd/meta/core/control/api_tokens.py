@@ -180,7 +180,7 @@ def _check(command: CreateApiToken, at: At) -> None:
 
 
 def _prune_if_full(tx: Tx, at: At) -> None:
-    """Deletes revoked and expired tokens if the table is full. Raises Busy if there are none."""
+    """Deletes revoked and expired tokens if the table is full. Raises Busy if none can be deleted."""
     count = tx.row("SELECT count(*) FROM api_tokens") or (0,)
     if count[0] < TOKENS_MAX:
         return

@@ -223,8 +223,8 @@ class SetBucketAtRest:
 
     A change starts a new bucket epoch (Receipt.count), which the caller must send to the shards.
 
-    Refused: NotFound for the bucket or the named key; Conflict meta.bucket_changed if a given `epoch` is outdated or
-    the bucket is being deleted.
+    Refused: NotFound for the bucket; NotFound objects.no_such_named_key; Conflict meta.bucket_changed if a given
+    `epoch` is outdated or the bucket is being deleted.
     """
 
     name: str
@@ -453,7 +453,7 @@ QuotaCommand = SetQuota
 
 @frozen
 class CreateNamedKey:
-    """Creates a named encryption key. Refused: AlreadyExists; Busy if there are too many or the keyring is stale."""
+    """Creates a named encryption key. Refused: AlreadyExists; Busy if there are too many; Busy meta.keyring_stale."""
 
     name: str
     sealed_key: bytes = field(repr=False)
@@ -515,7 +515,7 @@ AUTHORITIES_VERSION = 2
 class StageAuthority:
     """Adds a CA that all nodes trust but that does not sign yet. It is idempotent.
 
-    Refused: Conflict meta.authority_staged if another is staged; Busy if there are too many or the keyring is stale.
+    Refused: Conflict meta.authority_staged if another is staged; Busy if there are too many; Busy meta.keyring_stale.
     """
 
     name: str
@@ -638,7 +638,7 @@ ApiTokenCommand = CreateApiToken | RevokeApiToken
 class SetRemote:
     """Adds or updates a remote server. Running jobs continue with the new keys.
 
-    Receipt.existed says whether it existed. Refused: Busy if there are too many or the keyring is stale;
+    Receipt.existed says whether it existed. Refused: Busy if there are too many; Busy meta.keyring_stale;
     InvalidArgument.
     """
 
@@ -694,7 +694,7 @@ class NoteResharding:
 
 @frozen
 class PublishResharding:
-    """Replaces the old shards with the new ones in the map. Each must have committed under its own leader."""
+    """Replaces the old shards in the map with the new ones, each of which must have committed under its own leader."""
 
     resharding: int
 

@@ -190,7 +190,7 @@ def _require_another_admin(control: Control, old: OperatorRow, at: At) -> None:
 
 
 def _prune_if_full(control: Control, at: At) -> None:
-    """Deletes operators that are both revoked and expired if the table is full. Raises Busy if there are none."""
+    """Deletes operators that are revoked and expired if the table is full. Raises Busy if none can be deleted."""
     count = control.tx.row("SELECT count(*) FROM operators") or (0,)
     if count[0] < OPERATORS_MAX:
         return
