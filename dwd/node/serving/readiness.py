@@ -40,7 +40,10 @@ _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ
 
 
 class CatchUpCheck:
-    """Waits for the replicas to catch up at startup. A node that lags later under load stays in its load balancer."""
+    """Checks only once, at startup, that the replicas have caught up.
+
+    So a node that lags later under load stays in its load balancer.
+    """
 
     def __init__(self, host: Host, clock: Clock) -> None:
         self._host, self._clock = host, clock

@@ -21,9 +21,10 @@ def examiner_of(config: Path | None, release_dir: ReleaseDirectory, paths: Paths
 
 
 def clashes(config: Path | None) -> list[Fault]:
-    """Returns the settings that clash with the supervisor's port. The daemon may run alone, so it ignores these.
+    """Returns the settings that clash with the supervisor's port.
 
-    The daemon checks everything else, because the file may be written for another release.
+    The daemon does not report these, because it may run without a supervisor. All other checks are left to the daemon,
+    because the file may be written for another release.
     """
     try:
         settings, _, _ = load_with_faults(config, os.environ)

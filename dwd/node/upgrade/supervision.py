@@ -120,7 +120,10 @@ async def _ping_and_reload(
 def _activate_first_release(
     release_dir: ReleaseDirectory, link: ActiveLink, initial: Release | None, clock: Clock
 ) -> ActivationRecord:
-    """Activates `initial` or the only installed release. Among several, the newest might be an unwanted upgrade."""
+    """Activates `initial` or the only installed release.
+
+    It never guesses among several releases, because the newest might be an upgrade that nobody has ordered.
+    """
     installed = release_dir.releases()
     if initial is None and len(installed) != 1:
         raise InvalidArgument(

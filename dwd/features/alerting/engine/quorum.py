@@ -58,7 +58,10 @@ class ControlQuorum:
         return not await fan_out(probed, lambda node: self._clocks.unix_ms(node, seconds=ASK_SECONDS))
 
     def _are_leaders_resigning(self) -> bool:
-        """Detects a run of short terms. Leaders with full disks resign at once without telling their followers."""
+        """Detects a run of short terms.
+
+        Voters with full disks still elect leaders, but each leader resigns at once without telling its followers.
+        """
         if self._host.full() is None:
             return False
         try:

@@ -98,7 +98,7 @@ def _sync_with_members(draft: Draft, config: AlertContext, incident: Incident, m
 
 
 def _assign_to_incidents(draft: Draft, config: AlertContext, newcomers: Sequence[Alert]) -> Work[None]:
-    """Adds new alerts to incidents. An alert that is routed to no channel stays ungrouped until there is one."""
+    """Adds new alerts to incidents. An alert stays ungrouped for as long as it is routed to no channel."""
     ordered = policies.in_order(draft.policies)
     unacknowledged: dict[Group, list[Incident]] = {}
     for existing in draft.incidents.values():

@@ -208,7 +208,7 @@ def _rank(delivery: Delivery) -> tuple[int, ...]:
 
 
 def _resolve_late_trigger(draft: Draft, tried: Delivery, message: Notification) -> None:
-    """Queues the resolution again if a former leader may have delivered the trigger after it."""
+    """Queues the resolution again, in case a deposed leader's trigger arrived after its successor's resolution."""
     is_open = any(incident.dedup_key == tried.dedup_key for incident in draft.incidents.values())
     waiting = any(queued.stream == tried.stream and not queued.dead for queued in draft.deliveries.values())
     if tried.action is Action.TRIGGER and not is_open and not waiting:
@@ -234,7 +234,10 @@ def _find_deliveries(draft: Draft, names: Sequence[str], channel: str) -> list[D
 
 
 def _expand_to_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Delivery]:
-    """Returns all deliveries in the chosen ones' streams. A trigger without its resolution would stay open forever."""
+    """Returns all deliveries with the same channel and dedup key as a chosen one.
+
+    A trigger sent without its resolution would leave an incident open forever.
+    """
     streams = {delivery.stream for delivery in chosen}
     return [delivery for delivery in draft.deliveries.values() if delivery.stream in streams]
 
