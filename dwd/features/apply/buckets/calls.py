@@ -72,7 +72,11 @@ class BucketChange:
             yield Call("Jobs/StartJob", {"kind": "bucket.profile", "arguments": arguments})
 
     def _change_documents(self) -> Iterator[Call]:
-        """Yields the document calls. Versioning is enabled before lifecycle rules change, and suspended only after."""
+        """Yields the document calls.
+
+        Versioning is enabled before lifecycle rules change, and suspended only afterward. So the rules never delete
+        without the versioning that either entry has.
+        """
         wanted = self.wanted
         if self.differs("versioning") and wanted.versioning == "enabled":
             yield self._put_document("versioning", format_versioning(wanted.versioning))

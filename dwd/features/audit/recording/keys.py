@@ -92,7 +92,10 @@ class Keys:
         await self._records.put(NAME, replace(record.value, former=former), expected=record.revision, secret=secret)
 
     async def bound(self, seen: SigningKey, roots: int) -> None:
-        """Records the last root that former keys may have signed. `roots` must be counted after `seen` was read."""
+        """Records the last root that former keys may have signed.
+
+        `roots` is the audit log's number of roots, and must be read after `seen`.
+        """
         record = await self._find()
         former = tuple(replace(key, last_root=roots) if key.last_root is None else key for key in seen.former)
         await self._records.put(NAME, replace(record.value, former=former), expected=seen.revision)

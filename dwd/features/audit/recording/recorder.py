@@ -47,7 +47,7 @@ RECORD_SECONDS = 5.0
 UNAVAILABLE_SECONDS = 1.0
 """How long `record` waits for an unavailable log to recover."""
 TICK_SECONDS = 0.05
-"""Either wait may end this much early. Callers share timers, because one costs more than encoding an event."""
+"""Either wait may end this much early, because a timer for each caller would cost more than encoding its event."""
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2

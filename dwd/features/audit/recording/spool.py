@@ -1,7 +1,7 @@
 """Stores batches on this node's disk until the audit log accepts them. Every method blocks.
 
     audit/STREAM.NUMBER    u32 CRC-32C of the next three | u8 format = 1 | u32 count | u64 since_ms
-                           | u32 CRC-32C of the rest | the acts, as in a chunk              numbers are big-endian
+                           | u32 CRC-32C of the rest | the events, as in a chunk            numbers are big-endian
     audit/running          empty; it is there from the daemon's start until it has stopped in order
 
 The head has a checksum of its own, so that a damaged file can still say how many events it had.

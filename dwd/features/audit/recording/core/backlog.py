@@ -29,7 +29,7 @@ LOST_ACTION = "audit:ActsLost"
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Batch:
-    """Events that are appended together. `stream` and `number` identify it; each daemon start is a new stream."""
+    """Events that are appended together, identified by `stream` and `number`. Each daemon start is a new stream."""
 
     stream: int
     number: int

@@ -1,4 +1,4 @@
-"""Gets root digests signed by a time-stamping authority, and stores its responses in the audit archive.
+"""Gets root digests signed by a time-stamping authority. It stores nothing, so the audit archive keeps its replies.
 
 Source: RFC 3161, sections 2.4 and 3.4.
 """

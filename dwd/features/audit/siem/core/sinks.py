@@ -129,7 +129,7 @@ def checked(sink: Sink, secret: str) -> Sink:
 
 
 def vendor_port(sink: Sink) -> int | None:
-    """Returns the vendor's default port for an HTTPS endpoint without a port, which may mean that one or 443."""
+    """Returns the vendor's default port if the HTTPS endpoint names none. Such an endpoint may also mean 443."""
     match = _ENDPOINT.fullmatch(sink.endpoint.lower())
     return _PORTS[sink.kind] if match and match[1] == "https" and not match[3] else None
 
