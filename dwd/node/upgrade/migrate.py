@@ -68,7 +68,10 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
 
 
 def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) -> list[Run]:
-    """Migrates the stores under the data lock. It excludes daemons and other migrations, and ends with the process."""
+    """Migrates the stores under the data lock.
+
+    The lock keeps daemons and other migrations out, and ends with this process.
+    """
     paths, stores = paths_of(settings), stores_of(settings)
     claim = claim_data(migrator.files, paths, cluster=ClusterId(marker.cluster), node=NodeId(parse_hex_id(marker.node)))
     try:
