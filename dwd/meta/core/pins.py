@@ -133,8 +133,8 @@ def _require_role(pin: Pin, node: NodeId, name: str) -> MemberRole:
 def judge(before: Configuration, after: Pin, *, reachable: frozenset[NodeId], force: bool) -> tuple[str, ...]:
     """Checks that a membership change is safe, and returns warnings for the operator.
 
-    Raises SafetyRefused if the group would lack a data voter or a reachable quorum. Without `force`, it also raises it
-    if the group would tolerate fewer failures.
+    Raises SafetyRefused if the group would lack a data voter or a reachable quorum. Without `force`, it also refuses a
+    change after which the group would tolerate fewer failures.
     """
     voters = (*after.of(MemberRole.VOTER), *after.of(MemberRole.WITNESS))
     if not after.of(MemberRole.VOTER):

@@ -22,6 +22,9 @@ class ShardQuery(Query[AnswerT_co]):
 
 @frozen
 class StaleQuery(Query[AnswerT_co]):
-    """A query that any replica answers locally once it has applied `index_min`. None asks for the newest state."""
+    """A query that any replica answers locally, without waking the group, once it has applied `index_min`.
+
+    An `index_min` of None asks for the newest state.
+    """
 
     index_min: LogIndex | None = None

@@ -70,7 +70,10 @@ class Topology:
         return next((row for row in self.devices if row.device == device), None)
 
     def setting(self, name: str) -> str:
-        """Returns a setting's value, or an empty string. Every bucket may add settings, so a long list is bisected."""
+        """Returns a setting's value, or an empty string.
+
+        Every bucket may add settings, so a long list is bisected. That relies on the rows being sorted by name.
+        """
         rows = self.settings
         if len(rows) > _SETTINGS_SCANNED_MAX:
             index = bisect_left(rows, name, key=attrgetter("name"))

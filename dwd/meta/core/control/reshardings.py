@@ -1,4 +1,6 @@
-"""Tracks the shard splits and merges in progress. Only BeginResharding has an effect without a running one.
+"""Tracks the shard splits and merges in progress.
+
+Every command except BeginResharding does nothing for a resharding that has ended.
 
 Invariants: a shard is part of at most one resharding. A group ID is never reused, and its key range is fixed.
 """

@@ -104,7 +104,7 @@ def _validate_command(
 
 
 def _find_batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
-    """Finds the next batch. It reads only the first and last keys, because skipping rows is cheaper."""
+    """Finds the next batch. It reads only the first and last keys, as SQLite skips rows faster than it returns them."""
     after, columns, marks = _decode_cursor(cursor), _join_key_columns(walk), placeholders(len(walk.key))
     behind = f"({columns}) > ({marks})" if after else "TRUE"
     rest = f"FROM {identifier(walk.table)} WHERE {behind}"

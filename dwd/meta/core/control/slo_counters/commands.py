@@ -117,7 +117,7 @@ class TallyRowsAnswer:
 
 @frozen
 class ListTallies(Query[TallyRowsAnswer]):
-    """Asks for the quarter-hour rows of one series, and the top `causes` causes in each dimension."""
+    """Asks for the quarter-hour rows of one series, and its largest causes: up to `causes` in each dimension."""
 
     series: str
     start: int
