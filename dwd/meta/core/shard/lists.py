@@ -1,4 +1,4 @@
-"""Stages the block lists of large objects and parts during upload. A list is leased until one of them owns it."""
+"""Stages the block lists of large uploads. A list is leased until an object or a part owns it."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ def check_id(target: int) -> None:
 
 
 def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
-    """Returns a leased list. Raises NotFound if it has expired, is already owned, or belongs to another key."""
+    """Returns a leased list.
+
+    Raises NotFound meta.no_such_list if it has expired, is already owned, or belongs to another key.
+    """
     row = shard.tx.row("SELECT bucket, key, held, blocks, length FROM lists WHERE list = ?", (target,))
     if row is None or row[2] != 0 or (row[0], row[1]) != (bucket, key):
         raise NotFound(

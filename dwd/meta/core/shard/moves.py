@@ -51,7 +51,10 @@ def move(
 
 
 def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
-    """Sets the class of the content's blocks, and returns whether all got it. A manifest is only queued, so not yet."""
+    """Sets the class of the content's blocks, and returns whether all are known to have it.
+
+    A manifest is only queued, so only later commands find that out for its blocks.
+    """
     if content.blocks is not None:
         return references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)
     if content.manifest is not None:

@@ -12,7 +12,10 @@ MEMBERS_MAX = 64
 ERASURE_VERSION = 19
 """From this version on a shard knows `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
 BUNDLE_CLOSED = "meta.bundle_closed"
-"""The error code for a put whose bundle was released, or whose shard has no bundles yet. It needs its own block."""
+"""The error code for a put whose bundle was released, or whose shard has no bundles yet.
+
+The object then needs a block of its own.
+"""
 
 
 @frozen

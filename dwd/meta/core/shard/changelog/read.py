@@ -55,7 +55,10 @@ FROM holds ORDER BY hold
 
 
 def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
-    """Runs a changelog query. Page queries raise Unavailable if the shard's version has no changelog yet."""
+    """Runs a changelog query, and raises the errors that the query documents.
+
+    Page queries raise Unavailable if the shard's version has no changelog yet.
+    """
     match query:
         case GetHolds():
             return _list_holds(reader)
