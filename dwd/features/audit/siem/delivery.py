@@ -153,7 +153,7 @@ async def with_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
 def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_version: int) -> Sink:
     """Applies the default message size, or that of the sink being replaced.
 
-    Raises Conflict if a size is given before every node supports it.
+    Raises Conflict if a size is given before every node supports that option.
     """
     if active_version < MESSAGE_SIZE_VERSION:
         if sink.message_bytes_max:

@@ -41,7 +41,10 @@ WHERE e.bucket = ?1 AND e.leaf = ?3
 
 
 def answer(reader: Reader, query: SurveyQuery) -> object:
-    """Runs an anti-entropy query. Until a split is trimmed, only queries for single keys are answered."""
+    """Runs an anti-entropy query, and raises the errors that the query documents.
+
+    Until a split is trimmed, only queries for single keys are answered.
+    """
     if not isinstance(query, SurveyKey):
         bounds.require_trimmed(reader)
     match query:

@@ -127,7 +127,7 @@ class Share:
 
 @frozen
 class Backlog:
-    """A bucket's changes that a region still lacks. `oldest` is the earliest's time; `parked` counts dead letters."""
+    """A bucket's changes that a region lacks. `oldest` is the time of the first, and `parked` counts dead letters."""
 
     bucket: str
     region: RegionId
