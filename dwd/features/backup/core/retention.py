@@ -19,6 +19,8 @@ from dwd.base.units import DAY_MS
 class Retention:
     """Keeps the `last` backups, and the newest of each day, week, month and year, up to the given counts.
 
+    Only periods that have a backup count.
+
     Every moment of the last `point_in_time_days` stays restorable too. Where all are 0, everything is kept.
     Days begin at midnight in `zone`.
     """

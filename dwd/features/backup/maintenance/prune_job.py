@@ -8,7 +8,7 @@ Invariants:
   get new names. The control group then confirms that the exclusive lock was held throughout. So a deletion is
   harmless however late it comes, even from a runner that lost its lease;
 * on a full target, deleting the reserve file makes room for these markers. The control group records any that
-  still do not fit. The prune then deletes files, manifests and segments first, and writes the markers afterward.
+  still do not fit. The prune then deletes files (manifests and segments first) and writes the markers afterward.
 """
 
 from __future__ import annotations

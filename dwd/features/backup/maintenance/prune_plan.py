@@ -43,7 +43,7 @@ async def choose(
 ) -> tuple[PrunePlan, list[str]]:
     """Returns the prune plan and its description. All backups of an unknown policy are kept.
 
-    `forget` lists backups to remove regardless of retention; it may raise NotFound or SafetyRefused.
+    `forget` lists backups to remove regardless of retention. Raises NotFound or SafetyRefused for those.
     """
     now = dr.clock.unix_ms()
     rules = {record.name: record.value.retention async for record in policies(dr).each() if record.value.repo == name}

@@ -125,7 +125,10 @@ class BlobWriter:
         return located
 
     async def is_usable(self, pack: str) -> bool:
-        """Returns whether a pack exists and is unmarked. The mark is checked first, as a prune deletes it last."""
+        """Returns whether a pack exists and has no deletion mark.
+
+        The mark is checked first, because a prune deletes the mark after the pack.
+        """
         target = self._repository.target
         return not await target.exists(CONDEMNED + pack) and await target.exists(pack)
 

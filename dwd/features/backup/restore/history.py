@@ -84,7 +84,7 @@ def restorations(dr: DrContext) -> Records[Restoration]:
 
 
 async def record_of(dr: DrContext, job: JobId) -> Restoration:
-    """Returns a restore's record. Raises NotFound until the job has chosen its recovery point."""
+    """Returns a restore's record. Raises NotFound unless the job is a restore that has chosen its recovery point."""
     record = await restorations(dr).find(numbered(job))
     if record is None:
         message = f"no restore record found for job {job_name(job)}"

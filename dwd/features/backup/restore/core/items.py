@@ -66,7 +66,7 @@ class Item:
 
 
 class Chooser:
-    """Selects the versions to restore from a sorted stream, buffering at most one."""
+    """Selects the versions to restore from a stream sorted by `VersionName`, buffering at most one."""
 
     def __init__(self, spec: RestoreSpec) -> None:
         self._spec = spec
