@@ -1,6 +1,6 @@
 """The check that all APIs run after authentication: it refuses what the enabled frameworks forbid.
 
-Invariants: it decides from this node's memory, and asks the control group only if that may be stale.
+Invariants: it decides from this node's memory, and asks the control group only before a refusal that may be stale.
 Operators' calls that touch no object need no grant and no assigned token, so nothing here can lock them out.
 """
 

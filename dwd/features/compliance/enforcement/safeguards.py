@@ -176,7 +176,10 @@ def how_to_encrypt(bucket: str) -> str:
 
 
 def _is_last(request: Request, name: str, names: list[str]) -> bool:
-    """Returns whether `name` is the only one left. Self-tests ignore the others, so they work with several."""
+    """Returns whether `name` is the only one left.
+
+    A self-test is checked as if there were no others. Otherwise a cluster that has two could never test this.
+    """
     return name in names and (len(names) == 1 or request.canary)
 
 
