@@ -125,7 +125,7 @@ class BlobWriter:
         return located
 
     async def is_usable(self, pack: str) -> bool:
-        """Returns whether a pack exists and has no deletion mark.
+        """Returns whether a pack exists and is not marked as damaged or due for deletion.
 
         The mark is checked first, because a prune deletes the mark after the pack.
         """

@@ -199,7 +199,10 @@ async def _find_pending_item(source: Source, row: BucketRow, key: str, version: 
 
 @asynccontextmanager
 async def _as_retryable(dr: DrContext, deadline: float, unreadable: Unavailable | None = None) -> AsyncIterator[None]:
-    """Turns timeouts and failures into Unavailable, so that a missing repository file is not a missing key."""
+    """Turns timeouts and failures into Unavailable.
+
+    A missing repository file must not look like a missing key to a client.
+    """
     try:
         async with limit_silence(STEP_SECONDS, first_seconds=deadline - dr.clock.monotonic()):
             yield

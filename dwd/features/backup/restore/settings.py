@@ -233,7 +233,10 @@ class Settings:
         )
 
     def _restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-        """Filters out settings that disable a framework. A drill skips all frameworks, which would reject it."""
+        """Filters out settings that disable a framework.
+
+        A drill restores no framework, because that would reject the drill's own requests.
+        """
         for name, value in settings:
             if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value

@@ -55,7 +55,11 @@ class Sessions:
         return LOGOFF.of(self._meta.view.topology()) * 1_000
 
     def use(self, subject: str, framework: Framework) -> Awaitable[None] | None:
-        """Records activity. If the session seems expired, returns an awaitable that may raise PermissionDenied."""
+        """Records activity.
+
+        If the session seems expired, returns an awaitable that rechecks it, and raises PermissionDenied if it has
+        expired.
+        """
         if self._is_active(subject):
             self._begin(subject)
             return None

@@ -48,7 +48,10 @@ class ShareBucket:
     filters: tuple[str, ...] = ()
     """`Replication.filters` of each peer, in their order."""
     stale: bool = False
-    """This region no longer hosts the bucket. Others can seed new peers, so those get only its unsent entries."""
+    """This region no longer hosts the bucket.
+
+    Other regions can seed new peers, so those get only the entries that this region has not sent yet.
+    """
     added: tuple[RegionId, ...] = ()
     """Peers that may have left and dropped their copies. From DROP_COPIES_VERSION on, a new feed offers them also what
     they had sent themselves.
