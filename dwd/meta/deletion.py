@@ -101,7 +101,10 @@ async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadli
 
 
 async def _read_deleting_bucket(steps: Steps, name: str, epoch: int, deadline: float) -> BucketRow | None:
-    """Returns the bucket's row, or None if the deletion has finished. Raises Conflict if its epoch has changed."""
+    """Returns the bucket's row, or None if another caller has finished the deletion.
+
+    Raises Conflict if the bucket's epoch has changed, which means that it was put back in use.
+    """
     row = (await steps.read_group(CONTROL_GROUP, GetBucket(name=name), deadline=deadline)).bucket
     if row is not None and row.epoch != epoch:
         raise Conflict("meta.bucket_not_deleting", f"bucket {name} was modified concurrently", epoch=row.epoch)

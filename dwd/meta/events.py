@@ -17,7 +17,7 @@ class Proposing(Protocol):
 
 
 async def record(meta: Proposing, event: RecordEvent, *, deadline: float, fence: Fence | None = None) -> None:
-    """Adds the event to the history, unless the control group's version has none. Raises if the proposal fails."""
+    """Adds the event to the history, unless the control group's version keeps no history. Raises proposal errors."""
     try:
         _ = await meta.control(event, deadline=deadline, fence=fence)
     except Conflict as error:

@@ -28,7 +28,7 @@ FRESHNESS_SECONDS = 5.0
 CONFIRM_SECONDS = 1.0
 """The interval between confirmations, unless a caller is waiting for one."""
 QUIET_PULSES = 2
-"""The heartbeats between confirmations in an idle cluster, where both share network frames."""
+"""The number of heartbeats between confirmations in an idle cluster, where the two share network frames."""
 RETRY_SECONDS = 0.25
 """The retry interval after a failed confirmation, while the replica is still fresh."""
 ANSWER_SECONDS = 4.0

@@ -45,7 +45,7 @@ class Consensus(Protocol):
 
 
 class LocalGroups:
-    """The groups on this node. Methods raise the errors of `Host`, or meta.not_here for an absent group."""
+    """The groups on this node. Methods raise the errors of `Host`, or Unavailable meta.not_here for an absent group."""
 
     def __init__(self, host: Consensus, databases: Readable) -> None:
         self._host = host
@@ -85,7 +85,7 @@ class LocalGroups:
 def _require_outcome(group: GroupId, result: object) -> Outcome | bytes:
     """Checks the result of a command, which is encoded if a shard process applied it.
 
-    Raises OutcomeUnknown if it was lost with that process. A retry then gets it from the session.
+    Raises OutcomeUnknown if the result was lost with that process. A retry then gets it from the session.
     """
     if not isinstance(result, (bytes, Receipt, DwError)):
         raise InvariantViolation("a command must produce a receipt or an error", group=group)

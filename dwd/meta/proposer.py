@@ -141,7 +141,10 @@ class Proposer:
     async def _ask_children(
         self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float
     ) -> Outcome:
-        """Resends the envelope to the child. Any failure raises OutcomeUnknown: it may have been applied."""
+        """Resends the same envelope to the child shard.
+
+        Any failure raises OutcomeUnknown, because the command may have been applied.
+        """
         unknown = OutcomeUnknown("meta.outcome_unknown", "the shard closed while the command was in flight")
         try:
             while owner is not None:

@@ -81,9 +81,9 @@ class Router:
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
         """Proposes to the leader. Returns the outcome, and whether an earlier attempt may also have been applied.
 
-        Only the session can resolve that ambiguity. Raises Unavailable or DeadlineExceeded if nothing changed, or
-        OutcomeUnknown or Busy. After an ambiguous attempt, refusals such as Busy are not raised, because they would
-        imply that nothing changed.
+        Only the session can resolve that ambiguity. Raises OutcomeUnknown, Busy, Unavailable or DeadlineExceeded. The
+        last two mean that nothing changed. After an ambiguous attempt, refusals such as Busy are not raised, because
+        they would imply that nothing changed.
         """
         ambiguous = False
         attempts = _Attempts()

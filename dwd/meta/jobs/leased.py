@@ -176,7 +176,10 @@ class LeasedJob:
         await self._write()
 
     async def finish(self, state: JobState, error: DwError | None = None) -> None:
-        """Commits the job's final state. Raises proposal errors, or LeaseLost, even if an earlier attempt succeeded."""
+        """Commits the job's final state.
+
+        Raises proposal errors or LeaseLost. LeaseLost can also mean that an earlier attempt succeeded.
+        """
         self._require_lease()
         command = FinishJob(
             job=self.id,
@@ -231,7 +234,7 @@ class LeasedJob:
         return self._last_active_at + self._options.propose
 
     async def _try_to_write(self) -> None:
-        """Writes the report. Ignores retryable errors, because it is retried before the lease expires."""
+        """Writes the report. Ignores retryable errors, because the write is retried before the lease expires."""
         try:
             await self._write()
         except DwError as error:

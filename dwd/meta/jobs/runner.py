@@ -119,7 +119,7 @@ class JobRunner:
         self.admission: Callable[[str], Awaitable[str]] = _always_admit
         """Returns what a job of the given kind must wait for before it starts, or an empty string."""
         self.missing_right: Callable[[JobRow], Awaitable[str]] = _always_admit
-        """Returns the permission that the job's creator has lost, if any. This stops the job at any step."""
+        """Returns the permission that the job's creator has lost, if any. Such a loss stops the job at any step."""
         self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
         """Returns whether this node lacks something that a job of that kind and those arguments needs."""
         self._declined: set[JobId] = set()
@@ -301,7 +301,10 @@ class JobRunner:
         await self._end(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Declines a job that this node cannot run, but only once, so that it fails if no node can run it."""
+        """Leaves a job that this node cannot run to the other nodes.
+
+        Each job is declined only once, so that a job that no node can run fails with its own error.
+        """
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
@@ -320,7 +323,10 @@ class JobRunner:
             return error.message
 
     async def _find_blocker(self, job: LeasedJob) -> str:
-        """Returns what blocks the job. Admission applies only before it starts: a half-done job is safest finished."""
+        """Returns what blocks the job.
+
+        Admission applies only before the first step, because it is safest to finish a half-done job.
+        """
         return await self._find_missing_permission(job) or (
             "" if job.step or job.cursor else await self.admission(job.kind)
         )

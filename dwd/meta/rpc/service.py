@@ -43,7 +43,7 @@ from dwd.runtime.tasks import Tasks
 STREAM_LIMITS = ServerLimits(requests_max=4_096, window_bytes=64 * MIB)
 """The per-stream limits on running requests, and on replies being built or waiting to be sent."""
 ANSWER_BYTES = 8 * KIB
-"""The space reserved for each reply in progress. Few replies, such as listing pages, are larger."""
+"""The space reserved for each reply in progress. Only a few replies, such as listing pages, are larger."""
 SECONDS_MAX = 120.0
 ASIDE_BYTES = 128 * KIB
 """Larger proposals are validated on a thread. A proposal with 10,000 parts takes 20 ms."""

@@ -26,7 +26,9 @@ class Checkpointer:
         connection.set_wal_hook(self._note_commit)
 
     def run(self, *, truncate: bool = False) -> bool:
-        """Checkpoints the WAL, and returns whether all commits are in the database file. A long read prevents that.
+        """Checkpoints the WAL, and returns whether all commits are now durable in the database file.
+
+        A long read prevents that.
 
         Raises NoSpace, Busy, Corrupt or StorageFailed.
         """

@@ -254,7 +254,10 @@ def keep_current(shard: Shard, bucket: str, key: bytes) -> None:
 
 
 def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
-    """Sets a version's lock and records it for replication. Setting the same lock wins over a concurrent release."""
+    """Sets a version's lock and records it for replication.
+
+    Setting a lock again, even unchanged, wins over a concurrent release in another region.
+    """
     set_lock(shard, bucket, key, found, wanted, at)
     before, after = (found.content.headers, found.lock), (found.content.headers, wanted)
     repeated = version_notes.OF_LOCKS if wanted == found.lock else ()

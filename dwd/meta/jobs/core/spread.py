@@ -1,6 +1,6 @@
 """Spreads jobs over nodes. Every node computes the same ranking of nodes for each job.
 
-The first node requests the lease immediately, the second one turn later, and so on. Nodes therefore rarely compete, and
+The first node requests the lease immediately, the second a turn later, and so on. Nodes therefore rarely compete, and
 need no coordinator. The lease command makes the actual decision; the ranking only avoids refusals and balances the
 load.
 """
