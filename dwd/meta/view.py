@@ -165,7 +165,7 @@ class ControlView:
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_heard_of_bucket(self, name: str, identity: int) -> bool:
-        """Returns whether this region has replicated state for the bucket, even if deleted or its name is taken."""
+        """Returns whether the bucket has replicated state here, even if it was deleted or its name is taken."""
         return bool(self.bucket_notes(name, identity).seen)
 
     def bucket_revived(self, name: str, identity: int) -> int:
@@ -174,7 +174,7 @@ class ControlView:
         return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
 
     def unshown_protections(self) -> Iterator[Account | None]:
-        """Yields the replicated protections and IAM entities that local rows lack. It may yield None in between."""
+        """Yields the replicated protections and IAM entities that local rows do not fully show, with None between."""
         yield from self._read(iam_regions.unshown)
         for name in self._read(protections.names):
             yield self._read(partial(protections.unshown, name=name))

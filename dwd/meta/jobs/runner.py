@@ -301,10 +301,7 @@ class JobRunner:
         await self._end(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Leaves a job that this node cannot run to the other nodes.
-
-        Each job is declined only once, so that a job that no node can run fails with its own error.
-        """
+        """Declines a job that this node cannot run, but only once: if no node can, it must fail with its own error."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
@@ -323,10 +320,7 @@ class JobRunner:
             return error.message
 
     async def _find_blocker(self, job: LeasedJob) -> str:
-        """Returns what blocks the job.
-
-        Admission applies only before the first step, because it is safest to finish a half-done job.
-        """
+        """Returns what blocks the job. Only unstarted jobs need admission: it is safest to finish a half-done job."""
         return await self._find_missing_permission(job) or (
             "" if job.step or job.cursor else await self.admission(job.kind)
         )

@@ -185,7 +185,10 @@ class DelegatingMachine(SqliteMachine):
             self._process = None
 
     def _call(self, operation: Operation, *arguments: bytes) -> list[bytes] | None:
-        """Runs the operation in the shard process and re-raises its errors. Returns None if there is none."""
+        """Runs the operation in the shard process and re-raises its errors.
+
+        Returns None if no process has the database, or if that process was lost.
+        """
         reply = self._process.call([HEAD.pack(operation, self._live.number), *arguments]) if self._process else None
         if reply is None:
             self._forget_process()

@@ -58,7 +58,7 @@ class Generations:
         return folder / DATABASE
 
     def make_live(self, database: Path) -> None:
-        """Syncs the database, then durably points CURRENT to it."""
+        """Syncs the database file and its directory entry, then durably points CURRENT to it."""
         self.sync(database)
         self.point_to(database)
 

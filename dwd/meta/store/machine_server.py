@@ -86,7 +86,7 @@ class MachineServer:
         self._wal_bytes_max = math.inf
 
     def handle(self, request: Sequence[bytes]) -> list[bytes]:
-        """Returns the reply. Raises only for a bug, which must end the process so that the daemon hits it itself."""
+        """Returns the reply. Raises only for a bug, which must end this process. The daemon then hits that bug too."""
         operation, number = HEAD.unpack(request[0])
         try:
             return [b"", *self._run(Operation(operation), number, request[1:])]

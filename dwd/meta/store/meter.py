@@ -62,7 +62,7 @@ class Meter:
                 self._traffic[group].absorb(traffic)
 
     def take(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
-        """Returns and resets the counts. Stops once the keys of the returned shards reach `characters_max`."""
+        """Returns and resets the counts. Stops after the shard whose keys take the total past `characters_max`."""
         taken: dict[GroupId, Traffic] = {}
         with self._lock:
             while self._traffic and characters_max > 0:

@@ -149,7 +149,11 @@ class CheckpointWorker:
         await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
     async def _stop_watching(self, status: GroupStatus) -> None:
-        """Stops tracking a group that is not led here. Passes any alarm to the leader, which alone can resolve it."""
+        """Stops tracking a group that is not led here.
+
+        Only a leader can resolve an alarm. A former leader therefore asks its successor to compare, and drops its own
+        alarm.
+        """
         if status.alarm is not None and status.failed is None:
             if status.leader_node in {0, self._node}:
                 return
@@ -220,7 +224,10 @@ class CheckpointWorker:
                 await self._peers.quarantine(wrong.node, group, wrong.replica, wrong.reason, seconds=ASK_SECONDS)
 
     async def _step_down(self, status: GroupStatus, verdict: StateComparison, wrong: DivergedReplica) -> None:
-        """Tries to transfer leadership to a correct replica, then quarantines this one, which deposes it anyway."""
+        """Briefly tries to transfer leadership to a correct replica, then quarantines the local replica.
+
+        Quarantine ends the leadership even if the transfer fails.
+        """
         for node in verdict.right:
             deadline = self._clock.monotonic() + TRANSFER_SECONDS
             try:

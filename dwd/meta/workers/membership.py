@@ -98,7 +98,7 @@ class MembershipWorker:
         self._rng = rng
         self._refusals = Refusals(clock)
         self._idle_groups: dict[GroupId, Topology] = {}
-        """The topology under which each group last needed no change. Nothing else changes while it hibernates."""
+        """The topology under which each group last needed no change. Nothing else about a hibernating group changes."""
         self._leaving: dict[tuple[NodeId, GroupId, ReplicaId], None] = {}
         self._is_waiting = False
         """Whether a group waits for something that must be polled, such as a member catching up."""

@@ -1,5 +1,6 @@
-"""Lists the S3 policy actions for buckets and objects. Unimplemented ones are included so that S3 policies are
-accepted.
+"""Lists all S3 policy actions for buckets and objects.
+
+Unimplemented actions are included, so that policies written for S3 can be stored.
 
 Source: AWS Service Authorization Reference, "Actions, resources, and condition keys for Amazon S3".
 """
