@@ -202,7 +202,7 @@ class Protection:
         return self._sealing(0, b"" if self.scheme is Scheme.NONE else self._key())
 
     def require_current(self, now: BucketRow) -> BucketRow:
-        """Returns the current row `now`. Raises Unavailable if a bucket change has invalidated these settings."""
+        """Returns `now`, the bucket's current row. Raises Unavailable if these settings no longer suit the bucket."""
         changed = now.at_rest.encryption is not self.row.at_rest.encryption and not self.asked
         if changed or (now.created, now.rules) != (self.row.created, self.row.rules):
             raise Unavailable(

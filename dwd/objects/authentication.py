@@ -12,7 +12,7 @@ from dwd.objects.values import Caller
 
 @frozen
 class Credential:
-    """An access key with its plaintext secret, for verifying signatures. The repr omits the secret."""
+    """An access key with its plaintext secret, for verifying signatures. Never log the secret; the repr omits it."""
 
     caller: Caller
     secret: str = field(repr=False)

@@ -51,7 +51,7 @@ class BucketAccess:
     caller: Caller
     rules: BucketRules | None
     is_minio_compatible: Callable[[str], bool] | None = None
-    """Tests a bucket name. MinIO reveals that a key is missing to anyone who may read that key."""
+    """Returns whether the named bucket follows MinIO, which tells anyone who may read a key that it is missing."""
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
         """Authorizes an action on the bucket, or on `key` regardless of the object there.
@@ -64,7 +64,7 @@ class BucketAccess:
     def require_upload(self, action: Action, key: str, upload: UploadRow | None) -> None:
         """Authorizes an action on an upload, like `require`. Its initiator may list its parts and abort it.
 
-        Callers who may start an upload are allowed to learn that it does not exist.
+        Callers who may start an upload are allowed to learn that this upload does not exist.
         """
         if self.rules is None:
             return
@@ -78,7 +78,7 @@ class BucketAccess:
     ) -> ObjectRow:
         """Authorizes the action on the object in `answer`, and returns its row.
 
-        Callers who may list the bucket are allowed to learn that it does not exist. Raises PermissionDenied
+        Callers who may list the bucket are allowed to learn that the object does not exist. Raises PermissionDenied
         objects.access_denied, or the errors of `require_object`.
         """
         if self.rules is not None:

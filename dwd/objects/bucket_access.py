@@ -153,7 +153,10 @@ async def set_public_access_block(
 async def _require_policy_access(
     context: Context, caller: Caller, bucket: str, action: Action, *, deadline: float
 ) -> None:
-    """Authorizes a policy action. Owners and administrators bypass the bucket policy, even if it is unreadable."""
+    """Authorizes an action on the bucket policy.
+
+    The owner and administrators bypass that policy, even if it locks them out or is unreadable.
+    """
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)
     if caller.rights is not None or not (caller.admin or caller.user == row.owner):

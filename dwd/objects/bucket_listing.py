@@ -24,7 +24,10 @@ _ANY_USER = "*"
 
 
 async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
-    """Returns the caller's visible buckets by name, or all for an administrator. Raises PermissionDenied on a Deny."""
+    """Returns the buckets that the caller can see, sorted by name. An administrator sees all.
+
+    Raises PermissionDenied if a policy denies the listing.
+    """
     if not (caller.user or caller.admin):
         return ()
     if caller.user:

@@ -122,7 +122,7 @@ def _choose_owner(context: Context, caller: Caller) -> str:
 
 
 async def _create(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:
-    """Proposes the new bucket. All roles share one owner, so they are never told that they already own it."""
+    """Proposes the new bucket. All roles share one owner, so no role is told that it owns an existing bucket."""
     try:
         return await context.meta.control(command, deadline=deadline)
     except AlreadyExists:

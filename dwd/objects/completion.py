@@ -110,7 +110,10 @@ def _matches(claimed: Checksum, whole: Checksum) -> bool:
 def _combine_checksums(
     upload: UploadInfo, known: Sequence[tuple[Checksum | None, int]], claim: Claim
 ) -> Work[Checksum | None]:
-    """Computes the object's checksum with the upload's algorithm, or else the claim's. Every part must have it."""
+    """Computes the object's checksum with the upload's algorithm, or else the claim's.
+
+    Returns None unless every part has a checksum of that algorithm.
+    """
     claimed = claim.checksum if upload.checksum_kind is None else None
     kind = upload.checksum_kind if claimed is None else claimed.kind
     values = [(checksum.value, size) for checksum, size in known if checksum is not None and checksum.kind is kind]

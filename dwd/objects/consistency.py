@@ -135,7 +135,10 @@ def skipped_prefix(prefix: str, delimiter: str, after: str) -> tuple[str, ...]:
 
 
 def require_served(context: Context, caller: Caller, row: BucketRow, *, listing: bool = False) -> None:
-    """Raises Conflict geo.bucket_elsewhere if this region cannot serve it, or InvalidArgument for a bad level."""
+    """Checks that this region can serve the request.
+
+    Raises Conflict geo.bucket_elsewhere, or InvalidArgument for a consistency level that is not offered.
+    """
     federation = context.meta.view.federation()
     if federation is None:
         return

@@ -161,7 +161,7 @@ async def propose(
     deadline: float,
     once: Once | None = None,
 ) -> Receipt:
-    """Proposes the command that `make` builds from the bucket's row. Retries with a fresh row if that one is stale.
+    """Proposes the command that `make` builds from the bucket's row. Retries if the shard knows a newer row.
 
     Blocks written under an older storage policy are accepted, marked with their new target, and re-encoded later.
     """

@@ -90,8 +90,8 @@ async def copy(
 ) -> ObjectInfo:
     """Copies an object. It keeps the source's checksum algorithm by default; a new checksum rewrites the data.
 
-    Raises NotFound objects.no_such_key, Conflict objects.precondition_failed, and InvalidArgument for an invalid key or
-    with objects.too_large.
+    Raises NotFound objects.no_such_key, Conflict objects.precondition_failed or InvalidArgument objects.too_large. An
+    invalid key also raises InvalidArgument.
     """
     NEW_KEY.check(key)
     reader = await open_object(

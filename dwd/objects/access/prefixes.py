@@ -14,7 +14,7 @@ _OF_OBJECT = "s3:existingobjecttag/"
 
 
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
-    """Returns whether the request is allowed for any object tags. Its key is a prefix unless `exact` is set."""
+    """Returns whether the request is allowed whatever tags the objects have. Its key is a prefix unless `exact`."""
     if (with_email := request.trust_email()) and not allows_all(with_email, rules, exact=exact):
         return False
     rights, empty = request.rights, Policy(())

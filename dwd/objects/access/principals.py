@@ -1,6 +1,6 @@
 """Defines principals, and parses the Principal element of policy statements.
 
-Each user is an account of its own, whose id is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
+Each user is an account of its own, whose ID is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
 any account), `arn:aws:iam::NAME:root`, or just NAME. A session of the role `arn:aws:iam:::role/NAME` acts as the user
 "role/NAME", which no user can be called.
 """

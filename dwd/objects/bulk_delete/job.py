@@ -1,4 +1,4 @@
-"""Implements the jobs `bucket.empty` and `object.delete`, which delete the existing objects of a bucket or prefix.
+"""Implements the jobs `bucket.empty` and `object.delete`, which delete what a bucket or prefix held when they began.
 
 Locked versions do not stop other deletions. At the end, the job fails and lists the first few.
 """
