@@ -27,7 +27,7 @@ from dwd.runtime.clock import SystemClock
 
 OPENED_MAX = 10_000
 _UNDATED_SESSION_MS = 12 * 3_600_000
-"""Tokens of release 1.2 have no issue time. They are assumed to be this old at expiry, so a Deny by age applies."""
+"""Tokens of release 1.2 have no issue time. They get this maximum lifetime, so that a Deny by age applies to them."""
 _USERS = (Part.USERS,)
 
 
@@ -153,5 +153,8 @@ class ControlCredentials:
 
 
 def _build_revoked_error() -> PermissionDenied:
-    """Returns the error for a revoked session. Unlike Unauthenticated, it does not count toward a lockout."""
+    """Returns the error for a revoked session.
+
+    A token that was once valid is not a guess, so it must not count toward a lockout as Unauthenticated would.
+    """
     return PermissionDenied("s3.invalid_token", "The session has been revoked. Request a new one.")

@@ -261,7 +261,10 @@ async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
 
 
 def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
-    """Returns the verdict on the backup alone. A measured RTO implies a verified restore, even if it was too slow."""
+    """Returns the verdict on the backup alone.
+
+    An RTO is measured only for a verified restore, and a missed objective does not mean that the backup is damaged.
+    """
     proven = report.rto.seconds is not None and all(check.holds for check in report.proof)
     return VerifyResult(
         outcome=Outcome.SUCCESSFUL if proven else _OUTCOMES[report.result],

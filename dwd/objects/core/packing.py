@@ -54,7 +54,7 @@ _PACKED_TYPES = (
     "application/x-brotli",
 )
 _UNCOMPRESSED_TYPES = ("image/svg", "image/bmp", "image/x-ms-bmp", "audio/wav", "audio/x-wav", "image/tiff")
-"""The exceptions to _PACKED_TYPES, which are not compressed formats."""
+"""The types that match _PACKED_TYPES although they are not compressed."""
 
 
 def is_packed_type(content_type: str, content_encoding: str) -> bool:

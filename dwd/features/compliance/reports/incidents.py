@@ -137,7 +137,7 @@ class Incidents:
         return violation(f"no recent update on open incident {first_few(silent)}", hint)
 
     async def self_test(self, _scope: Scope) -> str:
-        """Tries to close a test incident without a cause. It is never stored, because incidents cannot be removed."""
+        """Tries to close a test incident without a cause. The incident is never stored, as none can be removed."""
         canary = Incident(
             id="i0", title="", severity="", owner="", began_unix_ms=0, opened_unix_ms=0, updated_unix_ms=0
         )

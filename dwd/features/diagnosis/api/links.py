@@ -18,7 +18,7 @@ from dwd.pb.admin.v1 import diagnosis_pb2_grpc
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 TESTED_MAX = 16
-"""The most peers that a node tests, since all pairs would cost too much. It also reports every detour in use."""
+"""The most peers that a node tests, since all pairs would cost too much. A node also reports each detour it uses."""
 ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
 ASKED_AT_ONCE = 32
 if TYPE_CHECKING:

@@ -63,7 +63,11 @@ class Point:
 
 @frozen
 class Report:
-    """A drill's report. `scope` is the approved plan, and `live` means that it acted on the real cluster."""
+    """A drill's report.
+
+    `scope` is the approved plan, and `timeline` is what was done. `live` means that the drill acted on the real
+    cluster.
+    """
 
     job: str
     scenario: str

@@ -68,7 +68,7 @@ async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
 async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
     """Selects the state to restore, preferring a backup of the whole cluster.
 
-    Raises DwError if the control group lists a newer backup than the repository has.
+    Raises DwError, also if the control group lists a newer backup than the repository has.
     """
     reader = Reader(await open_named(dr, repo))
     if (stamp := parse_at(spec.at)) is not None:

@@ -17,8 +17,9 @@ from zlib import crc32
 from dwd.base.frozen import frozen
 
 USES_MAX = 1_000
-"""A soft limit on rows. Above half of it, unsigned requests get no new rows. Above it, signed ones lose the bucket name
-in theirs.
+"""A soft limit on rows.
+
+Above half the limit, unsigned requests get no new rows. Above the limit, signed requests are counted without a bucket.
 """
 _ROW_LIMITS = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
 """The row counts up to which a signed request keeps its bucket, and its address. Harmful ones have a reserve."""
@@ -146,7 +147,7 @@ class Overwrites:
                 self._counted.popitem(last=False)
 
     def written(self, who: str, bucket: str, key: str, sample: bytes) -> int:
-        """Returns the estimated number of encrypted objects that this sampled write represents. Each counts once."""
+        """Estimates how many encrypted objects this sampled write represents. A rewritten object counts only once."""
         if not self.is_followed(key):
             return 0
         mark = hash((who, bucket, key))
