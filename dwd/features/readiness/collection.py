@@ -67,7 +67,10 @@ async def _digest_entries(context: FeatureContext, kind: Kind) -> dict[str, str]
 
 
 def digest_entry(entry: Any) -> str:
-    """Hashes an entry with its secrets masked. They may differ between regions, and a hash could expose weak ones."""
+    """Hashes an entry with its secrets masked.
+
+    Secrets may differ between regions, and a hash would let a weak secret be guessed.
+    """
     document = entry.model_dump(mode="json", exclude_defaults=True) if isinstance(entry, BaseModel) else entry
     return _digest(json.dumps(document, sort_keys=True).encode())
 

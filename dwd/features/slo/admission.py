@@ -27,8 +27,9 @@ class Admission:
         return HOLD_RISKY_WORK.of(self._view.topology())
 
     def blocker(self, standings: Iterable[BudgetStatus]) -> str:
-        """Describes what risky work must wait for, or returns "". Drill objectives do not affect clients, and are
-        ignored.
+        """Describes what risky work must wait for, or returns "".
+
+        Drill objectives are ignored, because a missed drill says nothing about the service that clients get.
         """
         low = [
             status.objective.name

@@ -148,7 +148,7 @@ class Collector:
 
 
 class Sender:
-    """The worker that sends spooled batches to the control group. `led` returns whether that has a leader."""
+    """The worker that sends spooled batches to the control group. `led` returns whether the group has a leader."""
 
     name = "slo.send"
     idle_seconds = 60.0

@@ -25,7 +25,7 @@ _TICK_SECONDS = 1.0
 class Samplers:
     """Implements `Sampler`. `blocks` returns the block counts of the shards that this node leads.
 
-    `uncounted` names the shards that it lacks so far. What their first count finds is charged from the election on.
+    `uncounted` names the shards not yet counted. What their first count finds is charged from the election on.
     """
 
     def __init__(

@@ -49,7 +49,7 @@ async def start(context: FeatureContext) -> None:
 
 
 def _hold_moves(context: FeatureContext, low: bool) -> None:
-    """Pauses rebalancing while a budget is low, unless a device must be emptied, because it may be about to fail."""
+    """Pauses rebalancing while a budget is low, unless a device must be emptied. That device may be about to fail."""
     devices = context.topology.devices().values() if low else ()
     context.healing.queue.moves_held = low and all(
         device.writable for device in devices if device.health is DeviceHealth.UP

@@ -24,7 +24,7 @@ class Detector(StrEnum):
     RANSOMWARE = "ransomware"
     LISTING_SWEEP = "listing_sweep"
     SQL_INJECTION = "sql_injection"
-    """It is not in TABLE. The node that runs a query applies sql.watch.answer (`dwd.features.sql.service`)."""
+    """This is not in TABLE. The node that runs a query applies sql.watch.answer (`dwd.features.sql.service`)."""
 
 
 class Action(StrEnum):

@@ -141,7 +141,10 @@ def settled(entry: Entry) -> Entry | None:
 
 
 def with_last_words(entry: Entry) -> Entry:
-    """Appends a failed script's last output to its error. The stored error omits it, as all roles and logs see that."""
+    """Appends the end of a failed script's output to its error.
+
+    The stored error is logged and visible to every role, so it omits the output.
+    """
     if entry.action is Action.RUN and entry.error and entry.output:
         return replace(entry, error=f"{entry.error}: {entry.output['output'][-COMMENT_BYTES_MAX:]}")
     return entry

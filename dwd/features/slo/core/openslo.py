@@ -139,7 +139,10 @@ def _parse_objective(document: _Part) -> Objective:
 
 
 def _check_accounting(spec: _Part) -> None:
-    """Rejects any time window but a rolling 30 days, and any budgeting method but occurrences."""
+    """Rejects any time window but a rolling 30 days, and any budgeting method but occurrences.
+
+    Every objective is tracked over 30 days and by calendar month.
+    """
     given = spec.fields(_SPEC_KEYS)
     if "budgetingMethod" in given:
         given["budgetingMethod"].one_of(["Occurrences"])
