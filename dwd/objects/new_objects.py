@@ -101,8 +101,9 @@ async def _apply_ownership(
 
 
 def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> str:
-    """Returns the new object's owner. Writes by roles and anonymous callers go to the bucket's owner, so that someone
-    can use them.
+    """Returns the new object's owner.
+
+    Objects that roles and anonymous callers write belong to the bucket's owner, so that someone can use them.
     """
     is_transferred = rules.ownership is Ownership.PREFERRED and acl is not None and gives_it_away(acl, rules.owner)
     return rules.owner if is_transferred or not caller.user or caller.user.startswith(ROLE) else caller.user

@@ -1,6 +1,7 @@
 """Reads and changes object ACLs, and explains access decisions.
 
-The owner and ACL are set when an object is written. Its headers store them unless it is private to the bucket's owner.
+The owner and ACL are set when an object is written. Both are stored in its headers, unless the object is private to the
+bucket's owner.
 """
 
 from __future__ import annotations

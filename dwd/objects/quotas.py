@@ -42,7 +42,7 @@ REST_SHARE = 10.0
 KNOWN_MAX = 10_000
 """The usage cache is cleared when it holds this many buckets and users."""
 BLOCKS_SHARE = 2
-"""The multiple of its quota that a bucket or user may store in blocks, including incomplete uploads."""
+"""The multiple of its quota that a bucket or user may store in blocks: one for objects, one for incomplete uploads."""
 
 
 @dataclass(slots=True)

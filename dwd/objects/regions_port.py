@@ -94,7 +94,7 @@ class Disks(Protocol):
     """Detects regions that were started from outdated disks."""
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
-        """Explains why `region` may lack writes that it acknowledged to `source`, if it may. Raises DwError."""
+        """Returns a reason while `region` may lack writes that it acknowledged to `source`. Raises DwError."""
         ...
 
 

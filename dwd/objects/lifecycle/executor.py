@@ -100,8 +100,9 @@ class ActionExecutor:
                 _ACTIONS.add(1, action="aborted")
 
     async def _send(self, command: ExpireVersions | MoveVersions | AbortUpload) -> Receipt:
-        """Proposes the command if the rules are unchanged. It checks each time, because a page takes many commands that
-        may be slow.
+        """Proposes the command if the rules are unchanged.
+
+        The rules are checked each time, because a page takes many commands and each may be slow.
         """
         await self.meta.freshness.ensure()
         if digest_of(self.meta.view.documents(self.bucket.name).get(LIFECYCLE, b"")) != self.rules:

@@ -28,7 +28,10 @@ class Outboxes:
         self._queue_cache: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
 
     async def queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
-        """Returns the queues of each locally led shard with an outbox. A failed read keeps the cached value."""
+        """Returns the queues of each locally led shard with an outbox.
+
+        A shard that does not respond keeps its cached value, and does not block the others.
+        """
         meta = self._meta
         led = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= OUTBOX_VERSION]
         self._queue_cache = {group: self._queue_cache.get(group, (LogIndex(0), ())) for group in led}

@@ -33,7 +33,10 @@ TURN_SECONDS = 5.0
 SMALLER_SECONDS = 300.0
 """How long smaller messages are sent after an HTTP 413 response."""
 SKEW_MS_MAX = 60_000
-"""The allowed clock skew between the control group, which timestamps buckets, and shards, which timestamp events."""
+"""The allowed clock skew between the control group, which timestamps buckets, and shards, which timestamp events.
+
+Timestamps that are closer than this do not prove which came first.
+"""
 _REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
 """A single event may cause these HTTP statuses, so they pause only its queue, not the whole webhook."""
 
