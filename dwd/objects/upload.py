@@ -4,7 +4,7 @@ Time spent waiting for the body is added to the deadline. A partial block never 
 it is written as a shorter block. So slow uploads cannot block each other, and need no temporary files.
 
 Invariants: at most WRITES_AHEAD blocks are in flight while one is being filled, whatever the object's size.
-A block is read only once the previous write has started, so a request that waits for the write budget holds one.
+A block is read only once the previous write has started, so a request that waits for the write budget holds one block.
 A failed upload leaks nothing. Staged blocks, which are already recorded in the shard, are freed through metadata.
 The other blocks are discarded here. If this node dies before it can discard them, they are later collected by
 the devices' orphan sweep.
@@ -312,7 +312,7 @@ class Upload:
         await self._stage(len(self.stored.blocks))
 
     async def _stage(self, count: int) -> None:
-        """Stages the first `count` finished blocks in the shard, which owns them unless the command surely failed."""
+        """Stages the first `count` finished blocks. The shard owns them once proposed, unless that certainly failed."""
         list_id = self.stored.staged = self.stored.staged or self._context.meta.random_id()
         batch, position = tuple(self.stored.blocks[:count]), self.stored.staged_blocks
         del self.stored.blocks[:count]

@@ -20,7 +20,7 @@ from dwd.meta.records import Records
 
 KIND = "notifying.room"
 RESERVES = 2
-"""Outboxes leave this multiple of the disk reserve free, since audited requests fail when only the reserve is left."""
+"""Outboxes leave this multiple of the disk reserve free: audited requests fail once only the reserve is left."""
 DISK_BYTES_PER_BYTE = 2
 """Allows for pages of SQLite that are partly empty."""
 STEP_BYTES = 16 * MIB

@@ -30,7 +30,7 @@ class Outboxes:
     async def queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
         """Returns the queues of each locally led shard with an outbox.
 
-        A shard that does not respond keeps its cached value, and does not block the others.
+        A shard that does not respond keeps its cached value, and the others are still read.
         """
         meta = self._meta
         led = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= OUTBOX_VERSION]

@@ -315,7 +315,10 @@ class HttpBucket:
             raise Unavailable("remote.condition_refused", f"the server rejects {feature}", hint="try again") from error
 
     async def _probe_features(self, key: str) -> Features:
-        """Probes the features next to `key`. Assumes them if a policy allows this key but denies the probe's object."""
+        """Probes the server's features next to `key`.
+
+        A policy may allow this key but deny the probe's object. The features are then assumed.
+        """
         if not self._probe_refused:
             try:
                 return await self.features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
@@ -338,7 +341,8 @@ class HttpBucket:
     async def _open_as_stored(self, request: Request) -> aiohttp.ClientResponse:
         """Opens an object with its stored encoding.
 
-        Accepts gzip only after the server has decompressed the object, because other servers would then compress it.
+        Accepts gzip only once the server is seen to decompress the object. Other servers would compress their response
+        if gzip were accepted.
         """
         response = await self.executor.open(request)
         headers = lower(response.headers)

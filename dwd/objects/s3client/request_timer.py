@@ -21,7 +21,7 @@ from dwd.net.http.http import acknowledged_bytes
 from dwd.runtime.silence import note_progress
 
 PROGRESS_BYTES = 4 * KIB
-"""Fewer bytes in one timeout period count as a stall. Hundreds of connections sharing 1 Mbit/s each exceed it."""
+"""Fewer bytes in one timeout period count as a stall. Even with hundreds sharing 1 Mbit/s, a connection moves more."""
 CHECKS_PER_PHASE = 30
 
 

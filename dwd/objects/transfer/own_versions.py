@@ -111,7 +111,7 @@ class OwnVersions:
 
 
 class _VersionSlot(OwnBucket):
-    """A bucket view that writes one imported version. The shard checks for conflicts instead of preconditions."""
+    """A bucket view that writes one imported version. It needs no preconditions: the shard checks for conflicts."""
 
     def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
         super().__init__(objects, context.clock, name)

@@ -40,7 +40,7 @@ class StoredCredentials:
 
 
 class Remotes:
-    """Opens clients for remotes. Each node has one, which shares connections until `close`."""
+    """Opens clients for remotes. Each node has one instance, which shares connections until `close`."""
 
     def __init__(self, *, meta: MetaClient, ring: Keyring, clock: Clock, rng: Rng) -> None:
         self._meta = meta
