@@ -3,7 +3,7 @@
 By default, glibc keeps an arena for every few threads and releases little: a daemon that peaked at 640 MiB stayed
 there. Using mmap for large buffers releases them at once, but each must be paged in again. A 16 MiB PUT took 308 ms of
 CPU with an mmap threshold of 512 KiB. With blocks (4 MiB) and fragments (1 MiB) on the heap, it took about 170 ms. So
-the heaps serve as their pool, and a worker trims them after each burst.
+the heaps serve as the buffer pool, and a worker trims them after each burst.
 
 Source: mallopt(3), malloc_trim(3), mallinfo2(3). Other C libraries are left unchanged.
 """

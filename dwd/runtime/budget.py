@@ -1,7 +1,7 @@
 """Limits the bytes in flight with a fair-queuing semaphore. Callers wait for capacity until their deadline.
 
 Rejecting them would make a busy device look broken, which would divert writes and degrade reads. A `line` is a FIFO
-queue for one request or device. Lines are served round robin, one grant at a time.
+queue for one request or device. Lines are served round robin, so a line waits for at most one grant to each other line.
 
 Invariants: at most `limit` is held, except by a single larger holder. No line holds more than `of_one_max`. A waiter
 that times out or is canceled leaves nothing behind. A stalled holder may lend its bytes back, so that a hung device

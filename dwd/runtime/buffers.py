@@ -45,7 +45,7 @@ DEMAND = Demand()
 
 
 def uninitialized(size: int) -> bytearray:
-    """Returns a buffer that may not be zeroed.
+    """Returns a buffer that is not necessarily zeroed.
 
     Hazard: it holds whatever this process has freed. No byte may be read before it is written.
     """

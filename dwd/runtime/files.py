@@ -47,7 +47,10 @@ class File(Protocol):
     def size(self) -> int: ...
 
     def drop_cache(self, offset: int, length: int) -> None:
-        """Hints that synced bytes should leave the page cache. A `length` of 0 means to the end. Never raises."""
+        """Hints that synced bytes should leave the page cache, so that the next read comes from the device.
+
+        A `length` of 0 means to the end. Never raises.
+        """
         ...
 
     def bypass_cache(self) -> None:

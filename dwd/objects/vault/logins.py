@@ -34,7 +34,7 @@ REFUSALS_MAX = 3
 """After this many secret IDs of one role were refused, only the one that last worked is tried."""
 CLAIM_SECONDS, POLL_SECONDS, WAIT_SECONDS = 15, 0.2, 60
 REUSE_SECONDS = 30
-"""The minimum age before a token is replaced. Vault returns the same error for expiry and missing permissions."""
+"""The minimum age before a token is replaced, since Vault reports expiry and missing permissions alike."""
 
 
 @frozen

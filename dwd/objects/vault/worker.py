@@ -79,7 +79,10 @@ class VaultWorker:
         return Progress.IDLE
 
     async def _check(self, row: NamedKeyRow, key: vault.VaultKey) -> None:
-        """Tests an enabled key and renews its token. A disabled key's token is renewed too, for later use."""
+        """Tests an enabled key and renews its token.
+
+        A disabled key's token is renewed too, so that the key can be enabled again.
+        """
         check, seconds = self._checks[row], min(CHECK_SECONDS, key.cache_seconds)
         try:
             if row.standing is Standing.ENABLED:

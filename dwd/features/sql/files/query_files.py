@@ -166,7 +166,10 @@ class QueryFiles:
         return pinned.file
 
     async def _refuse_ambiguous_brackets(self, pattern: str) -> None:
-        """Rejects a wildcard such as `report[1].csv` if an object has that literal name."""
+        """Rejects a pattern such as `report[1].csv` if an object has that literal name.
+
+        The pattern would match `report1.csv`, which is unlikely to be what the user meant.
+        """
         if (literal := with_literal_brackets(pattern)) == pattern:
             return
         listed = self._listed
