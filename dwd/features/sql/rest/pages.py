@@ -31,7 +31,7 @@ RESULT_BYTES_MAX = 16 * MIB
 KEPT_BYTES_MAX = 128 * MIB
 KEPT_MAX = 1_024
 USER_KEPT_MAX = 4
-"""The results stored per user. Another one evicts that user's least recently used result."""
+"""The most results stored per user. A further result evicts that user's least recently used one."""
 KEPT_SECONDS = 300.0
 """A result stays this long after each fetch."""
 STALLED_SECONDS = 30.0

@@ -75,7 +75,10 @@ def _run(query: Query, compiled: Compiled) -> str:
 
 
 def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
-    """Rejects anything but one SELECT. This backs up the guard, because DuckDB runs other statements immediately."""
+    """Rejects anything but one SELECT.
+
+    This backs up the guard: DuckDB only binds a query, but runs any other statement immediately.
+    """
     kinds = [statement.type for statement in connection.extract_statements(text)]
     if kinds != [StatementType.SELECT]:
         raise Failure.READ_ONLY.error("the statement is not a query")

@@ -312,7 +312,10 @@ class Session:
             raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")
 
     def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
-        """Allows a statement that follows a query only to keep or clear the purpose, because it may be injected."""
+        """Checks that a statement after a query only keeps or clears that query's purpose.
+
+        Such a statement may have been injected through a pasted value.
+        """
         match prepared.command:
             case None | Command(verb=Verb.DECLARE):
                 wanted = self._transaction.settings[PURPOSE]

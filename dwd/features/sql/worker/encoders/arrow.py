@@ -13,7 +13,7 @@ from dwd.features.sql.worker.encoders.base import columns_of, with_leaves
 from dwd.features.sql.worker.files.expressions import call, choose
 
 _AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
-"""Types sent as text. Arrow would drop the zone, expose DuckDB internals, repeat a dictionary, or overflow."""
+"""Types sent as text. Arrow would drop the zone, expose internals, repeat a dictionary, or overflow undetected."""
 _HOURS_MAX = 2_562_046
 """Arrow counts the time of an interval in 64 bits of nanoseconds."""
 _AS_DECIMAL = frozenset({"hugeint", "uhugeint"})

@@ -32,7 +32,10 @@ TAIL_BYTES_MIN, TAIL_BYTES_MAX = 16 * KIB, 256 * KIB
 FOOTER_BYTES_MAX = 128 * MIB
 _TRAILER_BYTES = 8
 _END_OF_SCHEMA, _NO_ROWS = re.compile(rb"\0\x16[\x80-\xff]{0,9}[\0-\x7f]\x19"), b"\0\x16\0\x19\x0c\0"
-"""In Thrift's compact form, num_rows and row_groups follow the schema. Removing them makes footers cacheable."""
+"""In Thrift's compact form, num_rows and row_groups follow the schema.
+
+Without them, files with the same schema have identical footers, so the parsed schema can be cached.
+"""
 _ARROW_SCHEMA = re.compile(rb"ARROW:schema\x18[\x80-\xff]{0,9}[\0-\x7f]([A-Za-z0-9+/=]+)")
 """Parquet has no durations. Arrow writes them as integers, and keeps their unit in this entry of the footer."""
 _WIDE_DECIMAL = re.compile(r"decimal256\((?:39|[4-7]\d)")
