@@ -33,8 +33,9 @@ def without_exponent(number: Node) -> Node:
 
 
 def protected(document: Node, path: Node | None = None) -> Node:
-    """Returns a document's text with its numbers quoted to keep their digits. To save time, it does so only if the
-    value at `path` can contain a number.
+    """Returns a document's text with its numbers quoted to keep their digits.
+
+    To save time, they are quoted only if the value at `path` can contain a number.
 
     A repeated key is an error, because DuckDB takes its first value and PostgreSQL its last.
     """

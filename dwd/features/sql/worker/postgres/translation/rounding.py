@@ -126,7 +126,10 @@ def round_keys(context: Context, query: Node) -> None:
 
 
 def may_repeat(node: Node) -> bool:
-    """Returns whether the node is safe to duplicate: it has no subquery and no volatile function."""
+    """Returns whether the node is safe to duplicate: it has no subquery and no volatile function.
+
+    A copy of a volatile call could have another value, and nested copies of subqueries could multiply the query.
+    """
     return not any("subquery" in part or is_volatile(part) for part in nodes(node))
 
 

@@ -29,7 +29,10 @@ _FIELD = re.compile(
 
 
 def _translate_date_part(context: Context, field: Node, value: Node) -> Node | None:
-    """Translates extract() and date_part(). Seconds keep their fraction, and no field divides as an integer."""
+    """Translates extract() and date_part().
+
+    Seconds keep their fraction. No field is an integer, so dividing a field keeps the remainder.
+    """
     name, is_extract = (context.text(field) or "").lower(), context.first_word(context.node) == "extract"
     if "identifier" in field or not name:  # the type must not depend on the value
         template: LiteralString = """CASE WHEN lower($1) IN ('s', 'sec', 'second', 'seconds') THEN microsecond($2) / 1e6
