@@ -111,7 +111,7 @@ class CountedCluster:
         patch.setattr(loop, "call_at", self._counting("timers", loop.call_at))
         patch.setattr(loop, "work_seconds", self._hand_over)
         patch.setattr(MemoryTransport, "send", self._counting("raft-sends", MemoryTransport.send))
-        write = self._counting("fragment-KiB", MemoryEnd.write, lambda _end, message: len(message) // KIB)
+        write = self._counting("fragment-KiB", MemoryEnd.write, lambda _end, message: len(bytes(message)) // KIB)
         patch.setattr(MemoryEnd, "write", self._counting("fragment-messages", write))
         for sync in ("fsync", "fdatasync"):
             patch.setattr(os, sync, self._counting("fsyncs", lambda _descriptor: None))

@@ -261,6 +261,7 @@ async def test_spans_widen_when_a_slow_tier_becomes_fast(
     node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dwd.objects.read_spans.is_remote_tier", bool)
+    monkeypatch.setattr("dwd.objects.read.is_remote_tier", bool)
     reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
     node.context.budgets.held.record_tier_read(reader.extents[0].owned.stored.profile, BLOCK_BYTES, 600)
     _ = begin_download()

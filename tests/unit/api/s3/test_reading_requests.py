@@ -421,7 +421,7 @@ def test_answers_are_written_in_pieces() -> None:
     for written in (
         list_document(read_list_query("b", {}, version=2), page, "u"),
         uploads_document("b", read_uploads_query({}), uploads),
-        parts_document(PartPage(upload=upload, parts=(part,) * count, truncated=True), after=0, limit=1),
+        parts_document(PartPage(upload=upload, parts=(part,) * count, truncated=True), after=0, limit=count),
         batch_document([Outcome(key="k")] * count, quiet=False),
         buckets_document(read_buckets_query({}, "r"), [bucket] * count, "u"),
     ):
