@@ -40,7 +40,7 @@ from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
 from dwd.net.rpc.exchange.core.server import Call
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
 from dwd.net.rpc.exchange.server import ServerStream
@@ -198,7 +198,7 @@ async def _bare(_: object, context: Any) -> None:
 async def _echo(_: object, context: Any) -> None:
     echo = Echo()
     async with Tasks("bench", _failed) as tasks:
-        await ServerStream(GrpcServed(context), BatchCodec(), echo, echo.handle).run(tasks)
+        await ServerStream(GrpcServed(context), ScatteringCodec(), echo, echo.handle).run(tasks)
 
 
 async def measure(
@@ -250,7 +250,7 @@ class Empty:
             return GrpcStream(call)
 
         self._asker: RpcClient[Pieces, memoryview, None, bytes] = RpcClient(
-            connect, BatchCodec(), CLOCK, unanswered=lambda _, why: Unavailable("bench.lost", why.message)
+            connect, ScatteringCodec(), CLOCK, unanswered=lambda _, why: Unavailable("bench.lost", why.message)
         )
         _ = tasks.spawn(self._asker.run(tasks), name="run")
 

@@ -11,7 +11,7 @@ from dwd.base import wire
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier, Opened
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
@@ -56,7 +56,7 @@ class Service:
 
     async def serve(self, carrier: Carrier[bytes]) -> None:
         stream: ServerStream[memoryview, Pieces, bytes] = ServerStream(
-            carrier, BatchCodec(), Answers(), self._handle, limits=self._limits, stall_seconds=self._stall_seconds
+            carrier, ScatteringCodec(), Answers(), self._handle, limits=self._limits, stall_seconds=self._stall_seconds
         )
         self.streams.append(stream)
         reason: BaseException | None = None
@@ -98,7 +98,7 @@ async def asking(
     connect: Callable[[], Opened[Any]], limits: ClientLimits | None = None, **more: Any
 ) -> AsyncIterator[Peer]:
     async with Tasks("test", _failed) as tasks:
-        peer: Peer = RpcClient(connect, BatchCodec(), SystemClock(), unanswered=unanswered, limits=limits, **more)
+        peer: Peer = RpcClient(connect, ScatteringCodec(), SystemClock(), unanswered=unanswered, limits=limits, **more)
         _ = tasks.spawn(peer.run(tasks), name="run")
         yield peer
 

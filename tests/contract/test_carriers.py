@@ -12,7 +12,7 @@ import pytest
 
 from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Scattered
+from dwd.net.rpc.exchange.core.batches import Scattered, ScatteringCodec
 from tests.contract.wires import WIRES, Wire, bounded
 from tests.fakes.windows import fix_windows
 
@@ -63,7 +63,7 @@ async def test_messages_arrive_whole_and_in_order_when_they_go_both_ways(make: A
 
 @bounded
 async def test_a_large_batch_arrives_as_one_message_when_it_is_written_in_pieces(make: Any) -> None:
-    carrier, codec = (await make()).open(), BatchCodec()
+    carrier, codec = (await make()).open(), ScatteringCodec()
     batch = codec.join([(1, [b"head", memoryview(BIG)[5:]]), (2, [b"", bytearray(b"small")])])
     assert isinstance(batch, Scattered)
     await carrier.write(batch)

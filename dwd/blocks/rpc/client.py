@@ -35,7 +35,7 @@ from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.links import Links
 from dwd.runtime.budget import ByteBudget, Lease
@@ -149,7 +149,7 @@ class FragmentClient(ABC):
 
     def _new_stream(self, connect: Callable[[], Opened[Buffer]], moved: Callable[[], bool] = bool) -> Stream:
         unanswered = partial(_translate_stream_error, moved)
-        return RpcClient(connect, BatchCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
+        return RpcClient(connect, ScatteringCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
 
     def _send(
         self,

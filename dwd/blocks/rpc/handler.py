@@ -24,7 +24,7 @@ from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.rpc import wire
 from dwd.net.rpc.exchange.carrier import Carrier
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
 from dwd.runtime.budget import ByteBudget
@@ -54,7 +54,7 @@ class FragmentHandler:
         """Serves one stream until it ends, and raises the error that broke it, if any."""
         async with Tasks("blocks.exchange", _log_failure) as tasks:
             requests = _Requests(self, tasks)
-            await ServerStream(carrier, BatchCodec(), requests, requests.handle, limits=self._limits).run(tasks)
+            await ServerStream(carrier, ScatteringCodec(), requests, requests.handle, limits=self._limits).run(tasks)
 
     async def answer(self, request: wire.Request, size: int) -> Pieces:
         """Executes one request of `size` bytes. Raises DwError, or struct.error if it is truncated."""

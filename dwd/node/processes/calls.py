@@ -24,7 +24,7 @@ from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, U
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
@@ -98,7 +98,7 @@ class IpcClient:
         limits = ClientLimits(waiting_max=CALLS_MAX, queued_bytes_max=WINDOW_BYTES, window_bytes=WINDOW_BYTES)
         self._rpc: RpcClient[Pieces, memoryview, Verb, Buffer] = RpcClient(
             lambda: carrier,
-            BatchCodec(),
+            ScatteringCodec(),
             clock,
             unanswered=_make_no_answer_error,
             limits=limits,
@@ -149,9 +149,9 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
     limits = ServerLimits(requests_max=CALLS_MAX, window_bytes=WINDOW_BYTES)
     try:
         with suppress(Unavailable):
-            await ServerStream(carrier, BatchCodec(), _Rules(), handle, limits=limits, stall_seconds=STALL_SECONDS).run(
-                tasks
-            )
+            await ServerStream(
+                carrier, ScatteringCodec(), _Rules(), handle, limits=limits, stall_seconds=STALL_SECONDS
+            ).run(tasks)
     finally:
         carrier.cut()
 

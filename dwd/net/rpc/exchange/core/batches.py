@@ -45,6 +45,8 @@ def pieces_of(message: Buffer | Scattered) -> Pieces:
 class BatchCodec:
     """A `Codec` for binary messages. It encodes lists of buffers, and decodes entries as views of the message."""
 
+    scatters = False
+
     def join(self, entries: Sequence[tuple[int, Pieces]]) -> bytes | Scattered:
         pieces: list[Buffer] = []
         total = 0
@@ -52,7 +54,7 @@ class BatchCodec:
             total += (size := size_of(entry))
             pieces.append(_ENTRY.pack(size, correlation))
             pieces.extend(entry)
-        return Scattered(pieces) if total > SCATTERED_BYTES_MIN * len(entries) else b"".join(pieces)
+        return Scattered(pieces) if self.scatters and total > SCATTERED_BYTES_MIN * len(entries) else b"".join(pieces)
 
     def split(self, message: Buffer) -> list[tuple[int, memoryview, int]]:
         view, offset = memoryview(message), 0
@@ -68,3 +70,9 @@ class BatchCodec:
             entries.append((correlation, view[offset : offset + length], length))
             offset += length
         return entries
+
+
+class ScatteringCodec(BatchCodec):
+    """Leaves large messages in pieces, which saves a copy. Its carrier must accept `Scattered`."""
+
+    scatters = True
