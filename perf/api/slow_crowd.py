@@ -53,12 +53,16 @@ def run_crowd(clients: list[Client], authority: str | None) -> Outcomes:
 
     async def run_client(client: Client) -> None:
         await asyncio.sleep(client.starts_at - time.monotonic())
-        began = time.monotonic()
+        began, stage = time.monotonic(), "connect"
         try:
             with ExitStack() as closing:
-                outcome = await transfer(client, await connect(client, tls, closing))
+                connection = await connect(client, tls, closing)
+                stage = "request"
+                response = await send_request(client, connection)
+                stage = client.verb
+                outcome = await transfer(client, connection, *response)
         except OSError as error:
-            outcome = f"{client.verb} {type(error).__name__}"
+            outcome = f"{stage} {type(error).__name__}"
         outcomes.counts[outcome] += 1
         if outcome == REFUSED:
             outcomes.refusal_seconds.append(time.monotonic() - began)
@@ -86,13 +90,17 @@ async def connect(client: Client, tls: ssl.SSLContext | None, closing: ExitStack
     return secured
 
 
-async def transfer(client: Client, connection: socket.socket) -> str:
-    """Returns the outcome of one request. Raises OSError."""
+async def send_request(client: Client, connection: socket.socket) -> tuple[int, bytes, bytes]:
+    """Sends the request's head, and returns the first response as `read_head` does. Raises OSError."""
     url, is_upload = urlsplit(client.url), client.verb == "PUT"
     framing = f"Content-Length: {client.size}\r\nExpect: 100-continue\r\n" * is_upload
     request = f"{client.verb} {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\n{framing}\r\n"
     await retry(partial(connection.send, request.encode()))
-    status, head, body = await read_head(connection)
+    return await read_head(connection)
+
+
+async def transfer(client: Client, connection: socket.socket, status: int, head: bytes, body: bytes) -> str:
+    """Moves the body if the request was admitted, and returns the outcome. Raises OSError."""
     if status == 503 and b"\r\nretry-after:" in head.lower():
         return REFUSED
     if status == 100:
