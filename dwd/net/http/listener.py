@@ -4,8 +4,8 @@ asyncio accepts every connection and reports it only after the TLS handshake. He
 idle clients cannot exhaust the descriptors that storage needs.
 
 A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time while
-the others wait in the backlog. Only the excess from an address at its own limit is closed unanswered, because waiting
-would block everyone else.
+the others wait in the backlog. The excess from an address at its own limit is closed unanswered, because waiting would
+block everyone else. So is the part of a flood whose handshakes the CPU cannot compute in time.
 
 When descriptors run out, a reserved one is used to reject the connection. Otherwise it would stay in the backlog and
 keep waking the loop.
@@ -27,7 +27,7 @@ from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
 from dwd.net.http.refusal import RefusalProtocol, RefusalSlots
-from dwd.net.http.sockets import listening_sockets, measure_backlog
+from dwd.net.http.sockets import has_waited, listening_sockets, measure_backlog
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.observability.metrics import Audience, counter, gauge
@@ -51,6 +51,8 @@ FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 """A backlog fuller than FLOOD_SHARE is a flood. It is then trimmed to FLOOD_KEPT_SHARE to keep responses quick."""
 FLOOD_SECONDS = 1.0
 """A flood is over when nobody was refused for this long."""
+FLOOD_WAIT_SECONDS = 4.0
+"""In a flood, a TLS client that has waited this long is closed, or handshakes would go to clients that gave up."""
 FLOOD_OPEN_MIN = 256
 """With fewer open connections, a full backlog is a burst that the listener soon catches up with."""
 PAUSE_SECONDS = 0.2
@@ -215,14 +217,17 @@ class Listener:
         if waiting <= FLOOD_SHARE * limit and now - self._flooded_at >= FLOOD_SECONDS:
             return False
         excess = waiting - int(FLOOD_KEPT_SHARE * limit)
-        if self._refuses_with_tls:
-            excess = min(excess, REFUSAL_BATCH_MAX, self._slots.count_free())
+        answers = min(REFUSAL_BATCH_MAX, self._slots.count_free()) if self._refuses_with_tls else excess
         with contextlib.suppress(OSError):  # `_accept` meets the same error next
-            for _ in range(excess):
+            while excess > 0 and answers > 0:
                 accepted, address = listening.accept()
                 accepted.setblocking(False)
-                self._start_refusal(accepted, str(address[0]))
-                self._flooded_at = now
+                if self._refuses_with_tls and has_waited(accepted, FLOOD_WAIT_SECONDS):
+                    accepted.close()
+                else:
+                    self._start_refusal(accepted, str(address[0]))
+                    answers -= 1
+                excess, self._flooded_at = excess - 1, now
                 self._limiter.count_refusal()
                 self._warn("rejecting connections: they arrive too fast", address=str(address[0]))
         return True

@@ -51,11 +51,22 @@ def measure_backlog(listening: socket.socket) -> tuple[int, int]:
 
 def has_sent_nothing(connection: socket.socket, seconds: float) -> bool:
     """Returns whether the client connected at least `seconds` ago, and never sent a byte. Backlog time counts."""
+    silence_ms, size = _measure_input(connection)
+    return not size and silence_ms >= seconds * 1_000
+
+
+def has_waited(connection: socket.socket, seconds: float) -> bool:
+    """Returns whether the client's last bytes, or else its connection, arrived at least `seconds` ago."""
+    return _measure_input(connection)[0] >= seconds * 1_000
+
+
+def _measure_input(connection: socket.socket) -> tuple[int, int]:
+    """Returns the milliseconds of silence and the bytes received. Both are 0 if the kernel does not tell."""
     try:
-        age_ms, size = _RECEIVED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED.size))
+        silence_ms, size = _RECEIVED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED.size))
     except (OSError, struct.error):
-        return False
-    return bool(not size and age_ms >= seconds * 1_000)
+        return 0, 0
+    return silence_ms, size
 
 
 def is_loopback(address: str) -> bool:

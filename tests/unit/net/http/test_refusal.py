@@ -59,6 +59,15 @@ async def test_excess_waits_for_its_refusal(tmp_path: Path, monkeypatch: pytest.
         assert await asyncio.gather(*requests) == [BUSY_RESPONSE] * 6
 
 
+async def test_flood_spends_no_handshake_on_a_client_that_waited_too_long(tmp_path, monkeypatch):
+    monkeypatch.setattr(listener_module, "FLOOD_OPEN_MIN", 0)
+    monkeypatch.setattr(listener_module, "FLOOD_WAIT_SECONDS", 0)
+    async with open_full_listener(tmp_path) as (listener, port, tls):
+        requests = [request(socket.create_connection((HOST, port)), tls, listener) for _ in range(6)]
+        outcomes = await asyncio.gather(*requests, return_exceptions=True)
+    assert [isinstance(outcome, OSError) for outcome in outcomes] == [True] * 6
+
+
 @pytest.mark.parametrize("limit", ["refusal.SILENT_SECONDS", "listener.REFUSAL_SECONDS"])
 async def test_silent_client_loses_its_slot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, limit: str) -> None:
     for name in ("refusal.SILENT_SECONDS", "listener.REFUSAL_SECONDS", "listener.SWEEP_SECONDS"):
