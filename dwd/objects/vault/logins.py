@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
+from dwd.base.errors import Busy, Conflict, DwError, NoSpace, Unavailable
 from dwd.base.frozen import frozen
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT
@@ -165,18 +165,31 @@ class SharedLogins:
     async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
         """Saves the state, and returns False only if another process wrote first.
 
-        Raises Unavailable if a login is claimed without a quorum.
+        Raises Unavailable if a claim cannot be saved, unless control is full.
         """
-        name, token = _name_role(transit), role.token.encode() or None
         try:
-            role.revision = await self._records.put(name, state, expected=role.revision, secret=token)
+            await self._put_record(_name_role(transit), role, state)
         except DwError as error:
-            if state.claimed_unix_ms and isinstance(error, Unavailable | DeadlineExceeded | OutcomeUnknown):
+            if isinstance(error, Conflict) and error.code == "meta.record_changed":
+                return False
+            if state.claimed_unix_ms and not _is_full(error):
                 failure = f"logins to Vault wait for the control group: {error.message}"
                 role.state = replace(role.state, failed_unix_ms=self._clock.unix_ms(), failure=failure)
                 raise Unavailable(vault.KMS_UNAVAILABLE, failure) from error
-            return not (isinstance(error, Conflict) and error.code == "meta.record_changed")
         return True
+
+    async def _put_record(self, name: str, role: _Role, state: LoginState) -> None:
+        """Retries while control is busy, so that other processes learn of a refusal. `_lock_role` bounds the wait."""
+        token = role.token.encode() or None
+        while True:
+            try:
+                role.revision = await self._records.put(name, state, expected=role.revision, secret=token)
+            except Busy as error:
+                if _is_full(error):
+                    raise
+                await asyncio.sleep(POLL_SECONDS)
+            else:
+                return
 
     def _list_refused(self, state: LoginState) -> tuple[str, ...]:
         return state.refused if self._is_within(state.refused_unix_ms, REFUSAL_SECONDS) else ()
@@ -184,6 +197,11 @@ class SharedLogins:
     def _is_within(self, unix_ms: int, seconds: float) -> bool:
         """Returns whether the time is within `seconds` of now. Far-future times from a wrong clock do not count."""
         return abs(self._clock.unix_ms() - unix_ms) < seconds * 1_000
+
+
+def _is_full(error: DwError) -> bool:
+    """Returns whether control has used up its disk, including the reserve, or its number of records."""
+    return isinstance(error, NoSpace) or error.code == "meta.records"
 
 
 def _name_role(transit: Transit) -> str:

@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 
-from dwd.base.errors import NoSpace, Unavailable
+from dwd.base.errors import Busy, NoSpace, Unavailable
 from dwd.base.json_form import to_json
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateNamedKey
@@ -98,6 +98,20 @@ async def test_keys_are_fetched_when_control_cannot_be_written(site: Site, monke
 
     monkeypatch.setattr(site.meta, "control", refuse)
     assert await site.count_successes(site.transit) == 8
+
+
+async def test_refusal_is_shared_when_control_is_busy(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    write, attempts = site.meta.control, []
+
+    async def accept_every_tenth(*arguments, **options):
+        attempts.append(arguments)
+        if len(attempts) % 10:
+            raise Busy("raft.busy", "too many proposals")
+        return await write(*arguments, **options)
+
+    monkeypatch.setattr(site.meta, "control", accept_every_tenth)
+    site.secret = "new"
+    assert (await site.count_successes(site.transit), site.calls.count("login")) == (0, 1)
 
 
 async def test_standby_may_lag_and_redirect_once_to_the_same_path(site: Site) -> None:
