@@ -65,7 +65,7 @@ class Condition:
         request_values = context.values(self.key)
         if self.operator == "Null":
             return self.match("false" if request_values else "true", context)
-        if not request_values:
+        if not request_values:  # as in AWS, IfExists does not change what ForAnyValue gives for an absent key
             return self.values is Values.ALL or (self.values is Values.ONE and (self.if_exists or self.negated))
         match, negated = self.match, self.negated
         if len(request_values) == 1:
