@@ -1248,6 +1248,7 @@ COMMENTS = {
     'dwd.admin.v1.Redundancy.blocks_at_risk': 'The number of blocks that one more failure would make unreadable, except those meant to have only one copy.',
     'dwd.admin.v1.Redundancy.blocks_degraded': 'The number of blocks with handoffs, missing fragments, or fragments on dead devices.',
     'dwd.admin.v1.Redundancy.fully_redundant': 'True if all data is fully redundant. Also false if a bucket or the metadata has only one copy.',
+    'dwd.admin.v1.Redundancy.meaning': 'The setting `heal.fully_redundant`. With `repaired`, single copies count as fully redundant.',
     'dwd.admin.v1.Redundancy.single_copy_buckets': 'The number of buckets whose profile has no redundancy.',
     'dwd.admin.v1.Redundancy.stored': 'Absent if unknown.',
     'dwd.admin.v1.RegionConsent': 'The upgrade permissions and the traffic weight of the responding region.',

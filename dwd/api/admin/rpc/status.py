@@ -19,6 +19,7 @@ from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, buckets_kn
 from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.base.units import time_left
+from dwd.blocks.healing.core.heal_settings import FULLY_REDUNDANT
 from dwd.blocks.placement.stored import single_copy_buckets
 from dwd.meta.core.absences import AbsenceKind, absences
 from dwd.meta.core.control.queries import Topology
@@ -150,6 +151,7 @@ def add_answers(
     _add_groups(reply, groups, replies.values())
     _add_quarantines(reply, replies)
     add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
+    reply.redundancy.meaning = FULLY_REDUNDANT.of(topology)
     assess_health(reply)
     add_protection(reply, replies.values())
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
-from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
+from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, FULLY_REDUNDANT, PACE
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
@@ -33,6 +33,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     DEFAULT_ENCRYPTION,
     DEFAULT_PROFILE,
     EXPOSURE_MINUTES,
+    FULLY_REDUNDANT,
     GOAL,
     GRACE,
     MINIO_COMPATIBLE,

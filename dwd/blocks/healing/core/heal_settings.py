@@ -1,7 +1,7 @@
 """The cluster settings that control healing."""
 
 from dwd.base.settings.declaration import Level, Setting
-from dwd.base.settings.kinds import OrWord, Size, Whole
+from dwd.base.settings.kinds import OneOf, OrWord, Size, Whole
 from dwd.base.units import KIB, TIB
 
 PACE = Setting(
@@ -20,5 +20,15 @@ EXPOSURE_MINUTES = Setting(
     default=30,
     affects=(
         "How long a block can stay one failure away from being unreadable before `dwctl heal status` raises an alarm."
+    ),
+)
+FULLY_REDUNDANT = Setting(
+    name="heal.fully_redundant",
+    kind=OneOf({meaning: meaning for meaning in ("auto", "repaired", "protected")}),
+    default="auto",
+    affects=(
+        "Meaning of `fully_redundant` in the cluster status. repaired: no block awaits repair, as in dwd 1.1. "
+        "protected: in addition, nothing has only one copy. auto: protected, but repaired for a runbook that waits "
+        "after `device.drain` or `node.replace`, unless its next action lacks safety checks."
     ),
 )

@@ -3,6 +3,7 @@
 Since 1.2 that field is also false for single copies, which no repair changes. A runbook does not name its release, so
 the meaning follows from the check's place. It waits for repair if data was moved before it, and the next action has
 its own safety checks. Anywhere else it may guard single copies, and keeps its condition.
+The setting `heal.fully_redundant` can give every check the meaning of either release instead.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from dwd.features.runbooks.core.model import Action, Step
 _MOVING_JOBS = frozenset({"device.drain", "node.replace"})
 _SAFE_JOBS = _MOVING_JOBS | {"cluster.verify", "device.retire"}
 _FULLY_REDUNDANT = frozenset({"result.redundancy.fully_redundant", "result.redundancy.fully_redundant==true"})
-_REPAIRED = "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
+_REPAIRED = (
+    "result.redundancy.blocks_degraded == 0 && result.health != 'unavailable'"
+    " && (result.redundancy.meaning != 'protected' || result.redundancy.fully_redundant == true)"
+)
 
 
 def update_repair_waits(steps: Sequence[Step]) -> tuple[Step, ...]:

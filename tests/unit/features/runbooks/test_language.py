@@ -51,13 +51,16 @@ def test_renamed_step_of_1_1_waits_only_for_repair(name: str) -> None:
         ("{wait: 1s}", "timeout: 1h", DRAIN, True),
     ],
 )
-def test_only_a_guard_requires_full_redundancy(before: str, timeout: str, after: str, *, is_guard: bool) -> None:
+@pytest.mark.parametrize("meaning", ["auto", "repaired", "protected"])
+def test_only_a_guard_requires_full_redundancy_by_default(before, timeout, after, is_guard, meaning):
     condition = "result.redundancy.fully_redundant && result.layout_epoch > 0"
     check = f"{{id: whole, check: Admin/ClusterStatus, expect: {condition}, {timeout}}}"
     (step,) = parse(f"{HEAD}- {before}\n- steps: [{check}]\n- {after}", VERBS).steps[1].children
     status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=0, single_copy_buckets=1))
+    status.redundancy.meaning = meaning
     assess_health(status)
-    assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is not is_guard
+    passes = {"auto": not is_guard, "repaired": True, "protected": False}[meaning]
+    assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is passes
 
 
 @pytest.mark.parametrize("sources", [shipped(), read_kept("1.1.0", RUNBOOKS)], ids=["shipped", "1.1.0"])
