@@ -3,6 +3,10 @@
 The bandwidth is the highest recent rate of acknowledged bytes, and the delay is the shortest recent round trip. A queue
 raises neither, so a slow line, a bandwidth limit or a slow receiver keeps the window small.
 
+TCP may need many round trips for one block: on a new connection, after packet loss, or after the route has changed.
+More blocks then raise the rate, since each takes its own connection. So the window also covers a multiple of the time
+that a block takes without a queue.
+
 Invariants:
 * each flow may always have one request in flight. Apart from those, BYTES_MAX and REQUESTS_MAX hold;
 * the requests of a flow are admitted in order, and the flow with the fewest bytes in flight goes first.
@@ -27,6 +31,12 @@ REQUESTS_MAX = 96
 """A node of the other region takes 256 calls from this one. The rest are left for small changes and revocations."""
 GAIN = 3
 """A block may need two round trips to pass the windows of TCP and gRPC. Only a higher gain then grows quickly."""
+BLOCK_TIME_GAIN = 2
+"""The window grows until its own queue makes a block take this many times longer."""
+SLOW_BLOCK_SECONDS = 10.0
+"""A block that takes longer shows a slow line, where more blocks would only queue."""
+TIMED_BYTES_MIN = 2 * MIB
+"""A smaller request does not show how long a block takes."""
 STORAGE_SECONDS = 0.1
 """The time that is allowed for reading a block here and writing it there. It adds to the delay."""
 RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
@@ -45,6 +55,7 @@ class Reservation:
     admitted_at: float = 0.0
     acknowledged_before: int = 0
     byte_seconds_before: float = 0.0
+    used_at_admission: int = 0
 
 
 class SendWindow:
@@ -54,13 +65,14 @@ class SendWindow:
         self._waiting: dict[Hashable, deque[Reservation]] = {}
         self._bytes_by_flow: Counter[Hashable] = Counter()
         self._requests = self._acknowledged_bytes = 0
-        self._rate = self._round_trip = self._byte_seconds = 0.0
+        self._rate = self._round_trip = self._block_seconds = self._byte_seconds = 0.0
         self._rate_expires = self._round_trip_expires = self._released_at = -math.inf
 
     @property
     def limit(self) -> int:
         """The bytes that may be in flight now."""
-        return min(BYTES_MAX, BYTES_MIN + int(GAIN * self._rate * (self._round_trip + STORAGE_SECONDS)))
+        seconds = max(GAIN * (self._round_trip + STORAGE_SECONDS), BLOCK_TIME_GAIN * self._block_seconds)
+        return min(BYTES_MAX, BYTES_MIN + int(self._rate * seconds))
 
     @property
     def used(self) -> int:
@@ -105,6 +117,8 @@ class SendWindow:
         rate = delivered / max(seconds, mean_seconds, STORAGE_SECONDS)
         if rate >= self._rate or _now() > self._rate_expires:
             self._rate, self._rate_expires = rate, _now() + RATE_SECONDS
+        if reservation.size >= TIMED_BYTES_MIN:
+            self._record_block_time(seconds, max(self.used, reservation.used_at_admission))
 
     def record_round_trip(self, seconds: float) -> None:
         """Samples the delay, from a request without object data."""
@@ -115,7 +129,16 @@ class SendWindow:
 
     def reset(self) -> None:
         """Returns to the smallest window, since the link may be a different one after a failure or a pause."""
-        self._rate, self._round_trip_expires = 0.0, -math.inf
+        self._rate, self._block_seconds, self._round_trip_expires = 0.0, 0.0, -math.inf
+
+    def _record_block_time(self, seconds: float, bytes_in_flight: int) -> None:
+        """Corrects the estimate of a block's time in the smallest window, if this sample contradicts it.
+
+        That time is `seconds` if connections limit the rate. If the line does, it shrinks with the window.
+        """
+        seconds_if_line_is_full = seconds * BYTES_MIN / bytes_in_flight
+        estimate = min(max(self._block_seconds, seconds_if_line_is_full), seconds, DELAY_SECONDS_MAX)
+        self._block_seconds = estimate if seconds < SLOW_BLOCK_SECONDS else 0.0
 
     def _reset_if_idle(self) -> None:
         if not self._requests and _now() > self._released_at + RATE_SECONDS:
@@ -132,7 +155,7 @@ class SendWindow:
             self._bytes_by_flow[flow] += reservation.size
             self._requests += 1
             reservation.admitted_at, reservation.acknowledged_before = _now(), self._acknowledged_bytes
-            reservation.byte_seconds_before = self._byte_seconds
+            reservation.byte_seconds_before, reservation.used_at_admission = self._byte_seconds, self.used
             reservation.admitted.set()
 
     def _remove_waiter(self, reservation: Reservation) -> None:

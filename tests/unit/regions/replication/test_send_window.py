@@ -55,6 +55,29 @@ def test_link_is_filled_with_a_small_multiple_of_bandwidth_times_delay(rate: flo
     run_virtually(run())
 
 
+@pytest.mark.parametrize("fast_blocks", [0, 30])
+@pytest.mark.parametrize("block_seconds", [1, 2])
+def test_link_is_filled_when_tcp_needs_many_round_trips_for_a_block(block_seconds: float, fast_blocks: int) -> None:
+    async def run() -> None:
+        link = Link(30e6, 0.15)
+        if fast_blocks:
+            await link.transfer(fast_blocks)
+        link.trip = block_seconds
+        assert await link.transfer(200) > 0.75 * link.rate
+
+    run_virtually(run())
+
+
+@pytest.mark.parametrize("rate", [1e6, 5e6, 20e6])
+def test_window_stays_small_when_blocks_are_slow_because_the_line_is_full(rate: float) -> None:
+    async def run() -> None:
+        link = Link(rate, 0.15)
+        assert await link.transfer(100) > 0.9 * rate
+        assert link.peak_bytes <= 3.5 * BYTES_MIN
+
+    run_virtually(run())
+
+
 @pytest.mark.parametrize(("size", "peak_bytes"), [(BLOCK_BYTES, BYTES_MAX), (1, REQUESTS_MAX)])
 def test_window_is_bounded_when_the_link_is_not(size: int, peak_bytes: int) -> None:
     async def run() -> None:
