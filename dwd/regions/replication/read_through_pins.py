@@ -1,6 +1,9 @@
 """Pins the versions that other regions are reading, so that their downloads outlast an overwrite or a delete.
 
 Those regions ask block by block, and do not say when a download ends. So a pin expires after an idle period.
+
+Hazard: a pin is the only record of a deleted version's blocks, and is in memory. A download of that version is cut once
+every node that pinned it has restarted.
 """
 
 from __future__ import annotations
