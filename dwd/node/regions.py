@@ -74,7 +74,7 @@ from dwd.regions.strong.writer import StrongWriter
 from dwd.runtime.config.values import Address
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.workers import WorkerRunner
+from dwd.runtime.workers import WorkerRunner, WorkerState
 
 
 class NodeRegions:
@@ -116,9 +116,8 @@ class NodeRegions:
         )
         anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=gossip.silences)
         prober = RegionProber(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
-        sender = Sender(
-            context=objects, links=purged, throttle=throttle, tasks=tasks, wake=partial(workers.wake, Sender.name)
-        )
+        wake, is_paused = partial(workers.wake, Sender.name), partial(_is_paused, workers, Sender.name)
+        sender = Sender(context=objects, links=purged, throttle=throttle, tasks=tasks, wake=wake, is_paused=is_paused)
         switch, self._reconciler, self._votes = serve_strong(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
@@ -341,3 +340,7 @@ def serve_strong(
         StrongReconciler(context=objects, proposer=proposer, reading=reader, switch=switch, unused=unused),
         recovery,
     )
+
+
+def _is_paused(workers: WorkerRunner, name: str) -> bool:
+    return any(worker.name == name and worker.state is WorkerState.PAUSED for worker in workers.snapshot())

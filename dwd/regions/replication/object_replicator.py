@@ -98,15 +98,18 @@ class ObjectReplicator:
     delegates: Delegates | None = None
     has_time: Callable[[], bool] | None = None
     """Returns whether the background worker's time slice allows more work. It is None if a client is waiting."""
+    is_worker_paused: Callable[[], bool] | None = None
 
     def may_continue(self) -> bool:
         """Returns whether to continue after the first page of changes or blocks."""
         return self.has_time is not None and self.has_time() and not self.is_halted()
 
     def is_halted(self) -> bool:
-        """Returns whether this is background work, and either region was paused or removed since it began."""
+        """Returns whether this is background work, and its worker or either region is now paused or removed."""
         if self.has_time is None:
             return False
+        if self.is_worker_paused is not None and self.is_worker_paused():
+            return True
         federation = self.context.meta.view.federation()
         if federation is None or federation.own.state in HALTED:
             return True

@@ -58,7 +58,7 @@ TURN_SECONDS = 30.0
 CONTENDED_TURN_SECONDS = {SendQueue.FEED: 0.0, SendQueue.SMALL: 1.0, SendQueue.LARGE: 5.0}
 """How long a turn may start new work. The shorter times apply while other buckets are waiting."""
 PAUSED_SECONDS = 2.0
-"""If `work` is not called for this long, the worker counts as paused, and turns start no new work."""
+"""If `work` is not called for this long, turns start no new work. After a pause, they send no more blocks."""
 TURNS_MAX = 4
 """The maximum number of buckets sent concurrently, per region and queue."""
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
@@ -95,14 +95,21 @@ class Sender:
     idle_seconds = LOOK_SECONDS
 
     def __init__(
-        self, *, context: Context, links: Links, throttle: Throttle, tasks: Tasks, wake: Callable[[], None]
+        self,
+        *,
+        context: Context,
+        links: Links,
+        throttle: Throttle,
+        tasks: Tasks,
+        wake: Callable[[], None],
+        is_paused: Callable[[], bool] = lambda: False,
     ) -> None:
         self._context = context
         self._meta, self._clock = context.meta, context.clock
         self._links = links
         self._throttle = throttle
         self._tasks = tasks
-        self._wake = wake
+        self._wake, self._is_paused = wake, is_paused
         self._wanted: dict[GroupId, dict[str, ShareBucket]] = {}
         self._wanted_stale = True
         self._shares: dict[GroupId, tuple[LogIndex, dict[str, Share]]] = {}
@@ -139,6 +146,7 @@ class Sender:
             identity=identity,
             window=self._windows[region.number],
             delegates=self.delegates,
+            is_worker_paused=self._has_pause_begun,
         )
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
@@ -308,6 +316,10 @@ class Sender:
             return False
         seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS
         return self._clock.monotonic() < min(began + seconds, self._scheduled_at + PAUSED_SECONDS)
+
+    def _has_pause_begun(self) -> bool:
+        """Returns whether an operator has paused the worker. A worker that is only slow keeps sending its blocks."""
+        return self._clock.monotonic() >= self._scheduled_at + PAUSED_SECONDS and self._is_paused()
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

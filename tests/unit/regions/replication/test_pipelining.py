@@ -92,6 +92,22 @@ async def test_no_block_follows_the_window_when_the_region_is_fenced(
     assert (await us.get("k"), len(list_pieces(world))) == (None, 3 + WINDOW)
 
 
+async def test_no_block_follows_the_window_while_the_worker_is_paused(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us = world.sites
+    gate = await fill_window(world)
+    monkeypatch.setattr("dwd.regions.replication.sender.PAUSED_SECONDS", 0)
+    eu.workers.pause(Sender.name)
+    await until(eu.parts.sender._is_paused)
+    gate.set_result(None)
+    await asyncio.wait(eu.parts.sender._running.values())
+    assert (await us.get("k"), len(list_pieces(world))) == (None, 3 + WINDOW)
+    eu.workers.resume(Sender.name)
+    await world.converge()
+    assert (await us.get("k"), len(list_pieces(world))) == (BODY, BLOCKS)
+
+
 async def test_blocks_go_one_by_one_when_the_peer_is_older(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     eu, us = world.sites
     monkeypatch.setattr(receiver, "PIPELINING_VERSION", 1_000)
