@@ -59,7 +59,9 @@ def plan_moves(
     loads: Mapping[GroupId, float] | None = None,
     moves_max: int,
 ) -> tuple[Move, ...]:
-    """Plans transfers until there are `moves_max`, moving each group at most once. The last chain may exceed the limit.
+    """Plans at most `moves_max` transfers, moving each group at most once.
+
+    A chain or exchange that does not fit waits for the next plan. A chain that fits no plan is taken in parts.
 
     `takers` are the nodes that may lead, and `resting` the groups that must not move now. `loads` holds the operations
     per second of busy groups.
@@ -67,8 +69,8 @@ def plan_moves(
     balance = _Balance(led, takers=takers, resting=resting, loads=loads or {})
     moves: list[Move] = []
     while len(moves) < moves_max:
-        chain = balance.next_chain() or balance.next_relief()
-        if not chain:
+        chain = balance.next_chain()[:moves_max] or balance.next_relief()
+        if not chain or len(moves) + len(chain) > moves_max:
             break
         for move in chain:
             balance.take(move)

@@ -83,6 +83,18 @@ def test_moves_are_bounded_when_there_is_much_to_even_out() -> None:
     assert len(plan_moves(led, takers=[NodeId(1), NodeId(2)], moves_max=4)) == 4
 
 
+@pytest.mark.parametrize("moves_max", [1, 2, 3, 4, 5])
+def test_chains_keep_the_limit_and_still_even_out(moves_max: int) -> None:
+    """Two chains of three moves lead from the first node to the last."""
+    led = {node: {10 * node + n: (node, node + 1) for n in range(count)} for node, count in enumerate((5, 3, 3, 1))}
+    for _ in range(10):
+        moves = plan_moves(leading(led), takers=list(map(NodeId, led)), moves_max=moves_max)
+        assert len(moves) <= moves_max
+        for move in moves:
+            led[move.target][move.group] = led[move.source].pop(move.group)
+    assert [len(groups) for groups in led.values()] == [3, 3, 3, 3]
+
+
 @pytest.mark.parametrize(("nodes", "groups"), [(6, 1_024), (60, 1_024)])
 def test_many_shards_end_within_one_of_each_other(nodes: int, groups: int) -> None:
     """Voters overlap as rings of five do: nobody sees all groups."""
