@@ -36,6 +36,7 @@ def compare(
 ) -> Iterator[Finding]:
     """Yields what the target lacks. A section that either region did not report is skipped."""
     yield from _compare_keys(direction, source, target, is_stale=is_stale)
+    yield from _compare_oversized(direction, source, target)
     for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS}):
         wanted, present = source.sections[section], target.sections[section]
         if section == SETTINGS:
@@ -49,7 +50,7 @@ def compare(
         else:
             yield from _compare_entries(direction, section, wanted, present)
     unrouted = sorted(set(target.unrouted_rules) - set(source.unrouted_rules))
-    if unrouted and target.sections.get(CHANNELS):
+    if unrouted and (target.sections.get(CHANNELS) or CHANNELS in target.oversized):
         problem = f"no channel in {direction.target.name} receives the critical alerts of {first_few(unrouted, 3)}"
         yield direction.report(CHANNELS, problem, ADD_CHANNEL)
 
@@ -57,6 +58,18 @@ def compare(
 def report_no_channel(direction: Direction) -> Finding:
     problem = f"{direction.target.name} has no alert channel, so it pages nobody if {direction.source.name} is lost"
     return direction.report(CHANNELS, problem, ADD_CHANNEL)
+
+
+def _compare_oversized(direction: Direction, source: Inventory, target: Inventory) -> Iterator[Finding]:
+    """Warns of any difference in such a section, because its digest cannot show that the difference is harmless."""
+    for section in sorted({*source.oversized, *target.oversized}):
+        wanted, present = source.digest_section(section), target.digest_section(section)
+        if wanted and present and wanted != present:
+            problem = (
+                f"{section} in {direction.target.name} differ from those in {direction.source.name}, "
+                "and are too many to compare individually"
+            )
+            yield direction.report(section, problem, f"dwctl export # compare with that of {direction.source.name}")
 
 
 def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *, is_stale: bool) -> Iterator[Finding]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping
 from dataclasses import field, replace
 
@@ -32,6 +33,14 @@ class Inventory:
     free_bytes: int = 0
     is_unavailable: bool = False
     """Some of its data cannot be read or written."""
+    oversized: Mapping[str, str] = field(default_factory=dict)
+    """The digest of each section that was too large for `sections`."""
+
+    def digest_section(self, name: str) -> str:
+        """Returns a digest of all entries, or an empty string if the region's release lacks the section."""
+        if name not in self.sections:
+            return self.oversized.get(name, "")
+        return hashlib.sha256(to_json(dict(sorted(self.sections[name].items())))).hexdigest()
 
 
 @frozen
@@ -68,12 +77,12 @@ class Direction:
 
 
 def limit_size(inventory: Inventory) -> Inventory:
-    """Drops the largest sections until the rest fits, and lists them as not compared."""
+    """Replaces the largest sections with their digests until the rest fits."""
     sizes = {name: len(to_json(entries)) for name, entries in inventory.sections.items()}
-    dropped = []
+    oversized = {}
     while sum(sizes.values()) > SECTIONS_BYTES_MAX:
         largest = max(sizes, key=sizes.__getitem__)
         del sizes[largest]
-        dropped.append(f"{largest} (too many entries)")
+        oversized[largest] = inventory.digest_section(largest)
     sections = {name: inventory.sections[name] for name in sizes}
-    return replace(inventory, sections=sections, not_compared=(*inventory.not_compared, *dropped))
+    return replace(inventory, sections=sections, oversized=oversized)

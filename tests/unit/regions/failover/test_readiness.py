@@ -103,9 +103,13 @@ def test_the_hourly_limit_is_reported_until_it_ends() -> None:
     assert not list(obstacles.check_automatic(TO_US, config, None, 3_600_000))
 
 
-def test_a_section_that_is_too_large_is_named() -> None:
-    limited = limit_size(build(notifications={f"{number:063}": "1" for number in range(6_000)}))
-    assert limited.not_compared == ("notifications (too many entries)",)
+def test_a_section_that_is_too_large_is_compared_as_a_whole() -> None:
+    rules = {f"{number:063}": "1" for number in range(6_000)}
+    limited = limit_size(build(notifications=rules))
+    for target in (build(), limit_size(build(notifications=rules | {f"{0:063}": "2"}))):
+        assert compare(limited, target) == ["warning us: dwctl export # compare with that of eu"]
+    assert compare(build(notifications={"b": "1"}), limited)
+    assert not compare(limited, limit_size(build(notifications=dict(reversed(rules.items())))))
     assert limited.sections.keys() == build().sections.keys() - {"notifications"}
 
 
