@@ -20,6 +20,7 @@ from dwd.api.admin.kinds.handler import (
 )
 from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.base.errors import DwError
+from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
 from dwd.features.backup.catalogue.lookup import open_named, parse_location, require_repo, target_at
@@ -32,7 +33,7 @@ from dwd.features.backup.repository.identities import Identity, parse_identity, 
 from dwd.features.backup.repository.repository import Repository, open_repository, require_empty
 from dwd.features.backup.repository.targets.port import Target
 from dwd.features.backup.repository.targets.s3 import S3Target
-from dwd.features.backup.schedules import schedules
+from dwd.features.backup.schedules import Schedule, schedules
 from dwd.features.context import FeatureContext
 
 OPEN_SECONDS = 5.0
@@ -214,9 +215,9 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
 
     async def read(self) -> dict[str, BackupPolicyEntry]:
         dr = dr_context(cast("FeatureContext", self.context))
-        times = {record.name: record.value.timetable async for record in schedules(dr).each(schedule_name(""))}
+        times = {record.name: record.value async for record in schedules(dr).each(schedule_name(""))}
         entries = {
-            record.name: _describe_policy(record.value, times.get(schedule_name(record.name), Timetable(cron="")))
+            record.name: _describe_policy(record.value, times.get(schedule_name(record.name)))
             async for record in policies(dr).each()
         }
         self._names = set(entries)
@@ -294,24 +295,6 @@ def _describe_target(repository: Repository) -> dict[str, Any]:
     }
 
 
-def _describe_policy(policy: Policy, timetable: Timetable) -> BackupPolicyEntry:
-    keep = policy.retention
-    return BackupPolicyEntry(
-        repo=policy.repo,
-        bucket=policy.scope.bucket,
-        prefix=policy.scope.prefix,
-        schedule=timetable.cron,
-        zone=keep.zone,
-        window_seconds=timetable.window_seconds,
-        continuous=policy.continuous,
-        urgent=policy.urgent,
-        bytes_per_second=policy.bytes_per_second,
-        hold_bytes=policy.hold_bytes,
-        rpo_objective_seconds=policy.rpo_seconds,
-        keep_last=keep.last,
-        keep_daily=keep.daily,
-        keep_weekly=keep.weekly,
-        keep_monthly=keep.monthly,
-        keep_yearly=keep.yearly,
-        keep_point_in_time_days=keep.point_in_time_days,
-    )
+def _describe_policy(policy: Policy, schedule: Schedule | None) -> BackupPolicyEntry:
+    settings = build_policy_settings(policy, schedule)
+    return BackupPolicyEntry(**{name: getattr(settings, name) for name in BackupPolicyEntry.model_fields})

@@ -32,7 +32,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
     async def SetBackupPolicy(self, request: pb.SetBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
         dr, name = self._dr, request.name
         old, schedule = await policies(dr).find(name), await schedules(dr).find(schedule_name(name))
-        wanted = _settings_from_policy(old.value if old else Policy(repo=""), schedule.value if schedule else None)
+        wanted = build_policy_settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
         wanted.MergeFrom(request.settings)
         if not wanted.repo:
             raise InvalidArgument("backup.no_repo", "a backup policy requires a repository", hint="pass --repo")
@@ -78,7 +78,8 @@ def _policy_from_settings(settings: pb.BackupSettings) -> Policy:
     )
 
 
-def _settings_from_policy(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
+def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:
+    """Returns the settings as the API and configuration files show them."""
     keep = policy.retention
     return pb.BackupSettings(
         repo=policy.repo,
@@ -112,7 +113,7 @@ async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.Backu
     last, job = status.track.last, status.job
     return pb.BackupPolicyInfo(
         name=status.name,
-        settings=_settings_from_policy(status.policy, status.schedule),
+        settings=build_policy_settings(status.policy, status.schedule),
         last_backup=f"b{last.backup}" if last else "",
         last_backup_unix_ms=stamp_ms(last.cut) if last else 0,
         next_unix_ms=status.schedule.due_unix_ms if status.schedule else 0,
