@@ -261,7 +261,7 @@ def unsettled(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 
     """
     voters = min(VOTERS_MAX, nodes - (nodes + 1) % 2)
     active = sum(d.state == "active" for d in found.devices)
-    counts = [sum(m.role == "voter" for m in g.members) for g in found.groups]
+    counts = [sum(m.role != "learner" for m in g.members) for g in found.groups]
     if active < nodes * devices:
         return f"devices: {active} of {nodes * devices} active"
     if len(counts) < groups or min(counts) < voters:

@@ -981,7 +981,7 @@ COMMENTS = {
     'dwd.admin.v1.MeasuredFigure.target': 'What was measured: a directory, a peer, a profile or a group.',
     'dwd.admin.v1.MeasuredFigure.unit': 'Either "s" (the value is a median time) or "B/s".',
     'dwd.admin.v1.MeasuredFigure.worst': 'For a time, the slowest sample.',
-    'dwd.admin.v1.MemberInfo.role': 'Either "voter" or "learner".',
+    'dwd.admin.v1.MemberInfo.role': 'One of "voter", "learner" or "witness". A witness votes, but holds no data.',
     'dwd.admin.v1.MemberInfo.state': 'One of "leader", "replicate", "probe", "snapshot", "missing", "failed", "quarantined" or "unknown".',
     'dwd.admin.v1.MergeBucketReply.owner': 'The owner of all objects after the merge.',
     'dwd.admin.v1.MergeBucketRequest.dry_run': 'If true, only reports what would be merged.',

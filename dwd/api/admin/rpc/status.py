@@ -29,7 +29,7 @@ from dwd.net.pki.renewal import Alarm, Life, alarm_of, life_of
 from dwd.net.pki.trust import authority_name
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
-from dwd.raft.core.types import MemberRole, Role
+from dwd.raft.core.types import Role
 from dwd.raft.status import GroupStatus
 
 PAGE_BYTES = resource.getpagesize()
@@ -267,7 +267,7 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
             pb.MemberInfo(
                 node=hex_id(member.member.node),
                 replica=hex_id(member.member.replica),
-                role="voter" if member.member.role is MemberRole.VOTER else "learner",
+                role=member.member.role.name.lower(),
                 leader=leads,
                 match_index=member.match,
                 applied_index=status.applied if here else 0,

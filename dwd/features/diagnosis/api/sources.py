@@ -70,7 +70,7 @@ async def status(context: FeatureContext) -> Addition:
     groups = tuple(
         Group(
             group=group.group,
-            voters=tuple(names.get(member.node, member.node) for member in group.members if member.role == "voter"),
+            voters=tuple(names.get(member.node, member.node) for member in group.members if member.role != "learner"),
             has_leader=bool(group.leader),
         )
         for group in reply.groups

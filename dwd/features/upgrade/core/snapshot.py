@@ -55,6 +55,7 @@ class GroupSnapshot:
     members: frozenset[str]
     learners: frozenset[str] = frozenset()
     """The members that have no vote."""
+    witnesses: frozenset[str] = frozenset()
 
 
 @frozen
@@ -102,12 +103,12 @@ def not_redundant(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
 
 
 def no_quorum(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
-    """Returns which groups would lose their quorum without these nodes, or an empty string."""
+    """Returns which groups would lose their quorum or last data voter without these nodes, or an empty string."""
     stopped = []
     for group, state in snapshot.groups.items():
         voters = state.members - state.learners if state else frozenset[str]()
-        left = sum(name not in going and group in snapshot.nodes[name].applied for name in voters)
-        if voters and 2 * left <= len(voters):
+        left = {name for name in voters if name not in going and group in snapshot.nodes[name].applied}
+        if state and voters and (2 * len(left) <= len(voters) or left <= state.witnesses):
             stopped.append(group_name(group))
     return f"{first_few(stopped)} would have no quorum" if stopped else ""
 

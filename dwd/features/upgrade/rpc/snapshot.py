@@ -48,6 +48,7 @@ def build_snapshot(
             commit=info.commit_index,
             members=frozenset(names[m.node] for m in info.members if m.node in names),
             learners=frozenset(names[m.node] for m in info.members if m.node in names and m.role == "learner"),
+            witnesses=frozenset(names[m.node] for m in info.members if m.node in names and m.role == "witness"),
         )
         for info in claims
     }

@@ -558,7 +558,7 @@ class MemberInfo(_message.Message):
     node: _builtins.str
     replica: _builtins.str
     role: _builtins.str
-    """Either "voter" or "learner"."""
+    """One of "voter", "learner" or "witness". A witness votes, but holds no data."""
     leader: _builtins.bool
     match_index: _builtins.int
     applied_index: _builtins.int

@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
-from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, Stamp, hex_id
-from dwd.features.upgrade.core.snapshot import ClusterSnapshot, not_caught_up, not_healthy, not_redundant
+import pytest
+
+from dwd.api.admin.rpc.status import group_info
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, Stamp, hex_id
+from dwd.features.upgrade.core.snapshot import ClusterSnapshot, no_quorum, not_caught_up, not_healthy, not_redundant
 from dwd.features.upgrade.rpc.snapshot import build_snapshot
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.pb.admin.v1 import admin_pb2 as pb
+from dwd.raft.core.types import Member, MemberRole, Role
 from tests.fakes.job_cluster import MemoryMachine, admission
 
 SHARD = GroupId(1)
@@ -76,3 +81,26 @@ def test_a_missing_device_and_a_quarantined_replica_keep_a_node_from_arriving() 
     assert not_healthy(seen(told(N1, leads=True), reply)) == "n2 is behind in group 1"
     del reply.devices[:]
     assert not_healthy(seen(told(N1, leads=True), reply)) == f"device {hex_id(2)} of n2 is missing"
+
+
+@pytest.mark.parametrize(
+    ("roles", "going", "stops"),
+    [
+        ("voter voter voter witness witness", "n1 n4 n5", True),
+        ("voter voter voter witness witness", "n1 n2", False),
+        ("voter voter voter learner learner", "n1 n2", True),
+        ("voter witness witness", "n1", True),
+    ],
+)
+def test_witnesses_count_toward_a_quorum_that_includes_a_data_voter(roles: str, going: str, stops: bool) -> None:
+    control, members = MemoryMachine(CONTROL_GROUP), []
+    for number, role in enumerate(roles.split(), start=1):
+        control.send(admission(NodeId(number)), None, unix_ms=0)
+        member = Member(node=NodeId(number), replica=ReplicaId(number), role=MemberRole[role.upper()])
+        members.append(Mock(member=member, match=1, state="replicate", last_contact_seconds=0))
+    ones = dict.fromkeys(("replica", "leader", "leader_node", "term", "commit", "applied", "last", "log_bytes"), 1)
+    absent = dict.fromkeys(("quarantined", "alarm", "hibernating", "failed"))
+    info = group_info(Mock(group=SHARD, role=Role.LEADER, members=members, **ones, **absent))
+    assert [member.role for member in info.members] == roles.split()
+    replies = {row.node: pb.NodeStatusReply(groups=[info]) for row in control.topology().nodes}
+    assert bool(no_quorum(build_snapshot(control.topology(), [SHARD], replies), going.split())) == stops
