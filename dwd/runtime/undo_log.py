@@ -5,10 +5,13 @@ change saves first, under an undo directory, what was there before; a sync forge
 puts the saved bytes and names back, as if the machine had lost power. Never on in production: every write costs more.
 Syncs of chosen directories can be ignored, as by a faulty disk. A test that misses that loss proves nothing.
 
+Processes that take turns in writing a file share one undo directory, because a sync covers the writes of them all.
+
 Layout of the undo directory:
-    data-N    0 inode u64 | then records: size before u64 | offset u64 | length u32 | crc32 u32 | the old bytes
+    data-D-I  for device D and inode I: end of the records u64 | then records:
+              size before u64 | offset u64 | length u32 | crc32 u32 | the old bytes
     names     one line of JSON for each change of names: what to do to take it back
-    saved-N   a file that was removed or replaced
+    saved-P-N a file that was removed or replaced
     child-X   the undo directory of a child process, which holds a lock on it
     roots     the directories that hold the data, one a line
 Hazard: a record cut short by the kill is ignored: the change it was to precede had not begun.
@@ -35,7 +38,7 @@ from dwd.base.frozen import frozen
 SECTOR_BYTES = 512
 """The unit that a disk writes atomically."""
 
-_INODE = struct.Struct(">Q")
+_END = struct.Struct(">Q")
 _RECORD = struct.Struct(">QQII")
 _NAMES = "names"
 _ROOTS = "roots"
@@ -62,8 +65,6 @@ class FileUndo:
         self._file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         """Its own handle, so that it follows the file through renames."""
         self._log = os.open(log, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        _ = os.pwrite(self._log, _INODE.pack(os.fstat(self._file).st_ino), 0)
-        self._end = _INODE.size
         self._lying = lying
 
     def before(self, offset: int, length: int | None) -> None:
@@ -73,7 +74,9 @@ class FileUndo:
         old = os.pread(self._file, wanted, offset) if wanted else b""
         fixed = struct.pack(">QQI", size, offset, len(old))
         record = fixed + zlib.crc32(old, zlib.crc32(fixed)).to_bytes(4, "big") + old
-        self._end += os.pwrite(self._log, record, self._end)
+        end = int.from_bytes(os.pread(self._log, _END.size, 0), "big") or _END.size
+        end += os.pwrite(self._log, record, end)
+        _ = os.pwrite(self._log, _END.pack(end), 0)
 
     def synced(self) -> None:
         """Discards the undo records after a sync, because those writes are now durable."""
@@ -86,35 +89,32 @@ class FileUndo:
         os.close(self._file)
 
     def _forget(self) -> None:
-        os.ftruncate(self._log, _INODE.size)
-        self._end = _INODE.size
+        os.ftruncate(self._log, 0)
 
 
 class UndoLog:
-    """One process's undo log. Its directory must be empty and on the data's file system, ideally in memory."""
+    """An undo log. Its directory must be empty at first, and on the data's file system, ideally in memory."""
 
     def __init__(self, directory: Path, roots: Sequence[Path], *, ignoring: Sequence[Path] = ()) -> None:
         """`roots` hold all the data that is recorded; `directory` lies outside of them. Syncs at or below `ignoring`
         do not count.
         """
         directory.mkdir(parents=True, exist_ok=True)
-        _ = (directory / _ROOTS).write_text("".join(f"{root}\n" for root in roots))
+        if not (directory / _ROOTS).exists():
+            _ = (directory / _ROOTS).write_text("".join(f"{root}\n" for root in roots))
         self._directory = directory
         self._ignoring = tuple(ignoring)
         self._numbers = itertools.count(1)
         self._lock = threading.RLock()
-        self._files: dict[tuple[int, int], FileUndo] = {}
-        self._names: list[_NameUndo] = []
+        self._files: dict[str, FileUndo] = {}
 
     def file(self, path: Path) -> FileUndo:
         """Returns the file's undo log, which all its handles share. Hold its lock while changing or syncing."""
-        status = path.stat()
+        name = _name_log(path)
         with self._lock:
-            key = (status.st_dev, status.st_ino)
-            if key not in self._files:
-                log = self._directory / f"data-{next(self._numbers)}"
-                self._files[key] = FileUndo(log, path, lying=self._ignores_syncs(path))
-            return self._files[key]
+            if name not in self._files:
+                self._files[name] = FileUndo(self._directory / name, path, lying=self._ignores_syncs(path))
+            return self._files[name]
 
     def created(self, path: Path) -> None:
         self._record_undo(_NameUndo(directories=(str(path.parent),), created=str(path)))
@@ -140,11 +140,12 @@ class UndoLog:
         """Call after `directory` was synced."""
         if self._ignores_syncs(directory):
             return
-        with self._lock:
-            synced = [undo for undo in self._names if str(directory) in undo.directories]
-            self._names = [undo for undo in self._names if str(directory) not in undo.directories]
+        with _hold_lock(self._directory / _ROOTS):
+            names = _read_names(self._directory)
+            synced = [undo for undo in names if str(directory) in undo.directories]
+            unsynced = [undo for undo in names if str(directory) not in undo.directories]
             fresh = self._directory / f"{_NAMES}.new"
-            _ = fresh.write_text("".join(json.dumps(asdict(undo)) + "\n" for undo in self._names))
+            _ = fresh.write_text("\n".join(json.dumps(asdict(undo)) for undo in unsynced))
             _ = fresh.replace(self._directory / _NAMES)
             for undo in synced:
                 if undo.saved:
@@ -155,27 +156,27 @@ class UndoLog:
 
     def _release(self, saved: Path) -> None:
         """Drops a saved file and its log once the removal is durable, because its inode number may be reused."""
-        status = saved.stat()
-        log = self._files.get((status.st_dev, status.st_ino))
-        if log is not None and status.st_nlink == 1:
-            log.close()
-            del self._files[(status.st_dev, status.st_ino)]
+        if saved.stat().st_nlink == 1:
+            name = _name_log(saved)
+            (self._directory / name).unlink(missing_ok=True)
+            with self._lock:
+                if log := self._files.pop(name, None):
+                    log.close()
         saved.unlink()
 
     def _save(self, path: Path) -> str:
         with self._lock:
-            saved = self._directory / f"saved-{next(self._numbers)}"
+            saved = self._directory / f"saved-{os.getpid()}-{next(self._numbers)}"
         try:
             os.link(path, saved)
         except OSError:
             _ = shutil.copyfile(path, saved)
+            (self._directory / _name_log(path)).unlink(missing_ok=True)  # no link keeps the inode from being reused
         return str(saved)
 
     def _record_undo(self, undo: _NameUndo) -> None:
-        with self._lock:
-            self._names.append(undo)
-            with (self._directory / _NAMES).open("a") as file:
-                _ = file.write(json.dumps(asdict(undo)) + "\n")
+        with _hold_lock(self._directory / _ROOTS), (self._directory / _NAMES).open("a") as file:
+            _ = file.write("\n" + json.dumps(asdict(undo)))  # a killed process may have left half a line
 
 
 @contextmanager
@@ -183,15 +184,15 @@ def of_child(directory: Path, name: str) -> Iterator[Path]:
     """Yields an empty undo directory for a child process. Writes of an earlier child can no longer be undone."""
     child_directory = directory / f"child-{name}"
     child_directory.mkdir(exist_ok=True)
-    with _lock_directory(child_directory):
+    with _hold_lock(child_directory):
         for entry in child_directory.iterdir():
             entry.unlink()
         yield child_directory
 
 
 @contextmanager
-def _lock_directory(directory: Path) -> Iterator[None]:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_CLOEXEC)
+def _hold_lock(path: Path) -> Iterator[None]:
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
         yield
@@ -207,17 +208,15 @@ def drop_unsynced(directory: Path, rng: Rng | None = None) -> int:
     """
     dropped = 0
     for child in sorted(directory.glob("child-*")):
-        with _lock_directory(child):  # it dies a moment after its parent
+        with _hold_lock(child):  # it dies a moment after its parent
             dropped += drop_unsynced(child, rng) if (child / _ROOTS).exists() else 0
     names = _read_names(directory)
     kept_count = rng.below(len(names) + 1) if rng is not None and rng.below(2) else 0
-    paths = _paths_by_inode(directory)
+    paths = _find_logged_files(directory)
     for log in sorted(directory.glob("data-*")):
         content = log.read_bytes()
-        if len(content) < _INODE.size:
-            continue
-        path = paths.get(_INODE.unpack_from(content)[0])
-        records = list(_parse_records(content))
+        path = paths.get(log.name)
+        records = list(_parse_records(content[: int.from_bytes(content[: _END.size], "big")]))
         first = rng.below(len(records) + 1) if rng is not None and records else 0
         if path is not None:
             dropped += _undo_writes(path, records[first:], rng)
@@ -230,7 +229,7 @@ def drop_unsynced(directory: Path, rng: Rng | None = None) -> int:
 
 def _parse_records(content: bytes) -> Iterator[tuple[int, int, bytes]]:
     """Yields (previous size, offset, old bytes), stopping at the first incomplete record."""
-    position = _INODE.size
+    position = _END.size
     while position + _RECORD.size <= len(content):
         size, offset, length, crc = _RECORD.unpack_from(content, position)
         end = position + _RECORD.size + length
@@ -278,14 +277,19 @@ def _read_names(directory: Path) -> list[_NameUndo]:
         try:
             fields = json.loads(line)
         except ValueError:
-            break
+            continue
         undos.append(_NameUndo(**{**fields, "directories": tuple(fields["directories"])}))
     return undos
 
 
-def _paths_by_inode(directory: Path) -> dict[int, Path]:
-    """Maps each inode to its current path, under the recorded roots or among the saved files."""
+def _find_logged_files(directory: Path) -> dict[str, Path]:
+    """Maps each log's name to its file's current path, under the recorded roots or among the saved files."""
     candidates = [*directory.glob("saved-*")]
     for root in (directory / _ROOTS).read_text().splitlines():
         candidates += [path for path in Path(root).rglob("*") if path.is_file()]
-    return {path.stat().st_ino: path for path in candidates}
+    return {_name_log(path): path for path in candidates}
+
+
+def _name_log(path: Path) -> str:
+    status = path.stat()
+    return f"data-{status.st_dev}-{status.st_ino}"

@@ -254,3 +254,21 @@ def test_old_log_of_sqlite_stays_away_when_a_gateway_worker_made_the_new_one(tmp
     _ = drop_unsynced(undo)
     with closing(apsw.Connection(str(tmp_path / "data" / "db"))) as db:
         assert db.execute("SELECT x FROM t").fetchall() == [(1,)]
+
+
+@pytest.mark.parametrize(("synced", "expected"), [(0, b"one"), (1, b"two"), (2, b"three")])
+def test_a_sync_covers_the_writes_of_all_who_share_the_log(tmp_path: Path, synced: int, expected: bytes) -> None:
+    (data := tmp_path / "data").mkdir()
+    first, second = (RecordingFiles(UndoLog(tmp_path / "undo", [data])) for _ in range(2))
+    handles = [first.open(data / "f", create=True), second.open(data / "f")]
+    second.sync_directory(data)
+    for turn, content in enumerate((b"one", b"two", b"three", b"fourth")):
+        handles[turn % 2].write_at(0, [content])
+        if turn == synced:
+            handles[1 - turn % 2].sync()
+        for log in (*tmp_path.glob("undo/data-*"), tmp_path / "undo/names"):
+            log.write_bytes(log.read_bytes() + bytes(8) + b"half a record")
+    for handle in (*handles, first.open(data / "unsynced", create=True)):
+        handle.close()
+    drop_unsynced(tmp_path / "undo")
+    assert {path.name: path.read_bytes() for path in data.iterdir()} == {"f": expected}
