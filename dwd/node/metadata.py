@@ -169,11 +169,13 @@ async def _prepare_machines(
     node_context: NodeContext, databases: Databases
 ) -> tuple[ThreadLanes, ThreadLanes, AsyncExitStack]:
     """Starts the shard processes. Returns the lanes of state machines and of snapshots, and what stops them all."""
-    settings = node_context.settings
-    count = 0 if node_context.vfs else choose_shard_processes(settings)  # a custom VFS exists only in this process
+    settings, module = node_context.settings, node_context.ports.shard_module
+    count = 0 if node_context.vfs and not module else choose_shard_processes(settings)
     async with AsyncExitStack() as stack:
         if count:
-            pool = ShardProcesses(count, options_of(settings), settings.gateway, node_context.clock, databases.meter)
+            pool = ShardProcesses(
+                count, options_of(settings), settings.gateway, node_context.clock, databases.meter, module
+            )
             await stack.enter_async_context(pool.running())
             databases.choose_process = pool.choose
         lanes = (SeparateLanes if count else ThreadLanes)(threads=MACHINE_THREADS, name="dwd-group")

@@ -60,3 +60,5 @@ class Ports:
     device_module: tuple[str, ...] = ("dwd.node.device_processes",)
     """The module that runs the process of a device, and its first arguments."""
     alert_rules: RuleSource = field(default_factory=RuleSource)
+    shard_module: tuple[str, ...] = ()
+    """Replaces the module that runs a shard process. Without it, a node with a custom VFS starts none."""

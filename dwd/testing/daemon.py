@@ -62,8 +62,9 @@ def run(
         ports = replace(ports, alert_rules=RuleSource(fast_rules))
     given = {"--config": config, "--faults": faults, "--record-unsynced": record_unsynced}
     passed = [*given.items(), *(("--ignore-syncs", directory) for directory in ignore_syncs or ())]
-    module = ("dwd.testing.daemon", "device", *(f"{name}={path}" for name, path in passed if path is not None))
-    sys.exit(run_daemon(settings, replace(ports, device_module=module)))
+    flags = [f"{name}={path}" for name, path in passed if path is not None]
+    device_module, shard_module = (("dwd.testing.daemon", command, *flags) for command in ("device", "shard_processes"))
+    sys.exit(run_daemon(settings, replace(ports, device_module=device_module, shard_module=shard_module)))
 
 
 @app.command(hidden=True)
@@ -85,6 +86,26 @@ def device(
     run_process(
         descriptor, partial(device_ports, load(config, os.environ), faults, record_unsynced, ignore_syncs or ())
     )
+
+
+@app.command("shard_processes", hidden=True)
+def run_shard_process(
+    build: str,
+    descriptor: int,
+    config: ConfigOption = None,
+    record_unsynced: Path | None = None,
+    ignore_syncs: list[Path] | None = None,
+    faults: Path | None = None,
+) -> None:
+    """Run a shard process with the same faults. The daemon starts it."""
+    join_daemon(build)
+    with importing():
+        from dwd.node.config.load import load
+        from dwd.node.shard_processes.process import run_process
+        from dwd.testing.ports import open_machine_server
+
+    settings = load(config, os.environ)
+    run_process(descriptor, partial(open_machine_server, settings, faults, record_unsynced, ignore_syncs or ()))
 
 
 if __name__ == "__main__":

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
+import structlog
+
 from dwd.base.ids import hex_id
+from dwd.meta.store.machine_server import MachineServer, Operation
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import paths_of
@@ -19,10 +23,13 @@ from dwd.testing.faults import Faults
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RECORDING_VFS, RecordingVfs
 
+APPLIED_EVENT = "a shard process has applied its first entries"
+_log = structlog.get_logger("dwd.node")
+
 
 def recording_disk(settings: Settings, directory: Path, *, ignoring: Sequence[Path] = ()) -> Disk:
     """Returns a disk that logs unsynced writes to the data directory and devices. The log goes to `directory`, which
-    must be empty and outside them.
+    must be empty at first, and outside them.
 
     Syncs at or below `ignoring` are ignored, as by a disk that lies.
     """
@@ -45,15 +52,47 @@ async def device_ports(
 ) -> AsyncIterator[ProcessPorts]:
     """Yields the same ports for the process of a device."""
     async with AsyncExitStack() as stack:
-        ports = Ports()
-        if undo is not None:
-            own = stack.enter_context(of_child(undo, hex_id(config.marker.device)))
-            ports = Ports(disk=recording_disk(settings, own, ignoring=ignoring))
-        if rules is not None:
-            faults = _create_faults(settings, rules)
-            ports = faults.ports(ports.disk)
-            await stack.enter_async_context(faults.following())
+        own = stack.enter_context(of_child(undo, hex_id(config.marker.device))) if undo else None
+        ports = await stack.enter_async_context(_open_child_ports(settings, rules, own, ignoring))
         yield ProcessPorts(files=ports.disk.files, vfs=ports.disk.vfs, clock=ports.clock, fragments=ports.fragments)
+
+
+@asynccontextmanager
+async def open_machine_server(
+    settings: Settings, rules: Path | None, undo: Path | None, ignoring: Sequence[Path]
+) -> AsyncIterator[MachineServer]:
+    """Yields the server of a shard process. It shares the daemon's undo log, because both write the same databases."""
+    async with AsyncExitStack() as stack:
+        if undo is not None:  # the lock makes `drop_unsynced` wait until this process has exited
+            _ = stack.enter_context(of_child(undo, f"shards-{os.getpid()}"))
+        ports = await stack.enter_async_context(_open_child_ports(settings, rules, undo, ignoring))
+        yield _LoggingServer(ports.disk.files, ports.disk.vfs)
+
+
+class _LoggingServer(MachineServer):
+    """Logs its first batch. Tests need that proof, because a daemon whose processes fail applies entries itself."""
+
+    _has_applied = False
+
+    def _run(self, operation: Operation, number: int, arguments: Sequence[bytes]) -> list[bytes]:
+        results = super()._run(operation, number, arguments)
+        if operation is Operation.APPLY and not self._has_applied:
+            self._has_applied = True
+            _log.info(APPLIED_EVENT, pid=os.getpid())
+        return results
+
+
+@asynccontextmanager
+async def _open_child_ports(
+    settings: Settings, rules: Path | None, undo: Path | None, ignoring: Sequence[Path]
+) -> AsyncIterator[Ports]:
+    ports = Ports() if undo is None else Ports(disk=recording_disk(settings, undo, ignoring=ignoring))
+    if rules is None:
+        yield ports
+        return
+    faults = _create_faults(settings, rules)
+    async with faults.following():
+        yield faults.ports(ports.disk)
 
 
 def _create_faults(settings: Settings, rules: Path) -> Faults:

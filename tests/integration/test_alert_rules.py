@@ -458,14 +458,7 @@ def test_starved_and_killed_device_processes_raise_an_alert(alerts: AlertWatch) 
     alerts.resolve("DeviceProcessesDying")
 
 
-@pytest.fixture
-def without_faults(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A daemon that obeys a file of faults starts no shard processes."""
-    monkeypatch.setattr(Hurried, "command", faulty_daemon(*Hurried.daemon_options))
-
-
 @on(1, DWD_GATEWAY_WORKERS="1")
-@pytest.mark.usefixtures("without_faults")
 @proves("ShardProcessesDying")
 def test_killed_shard_processes_raise_an_alert(alerts: AlertWatch) -> None:
     daemon = alerts.cluster.pid("n1")

@@ -100,7 +100,16 @@ class _Child(ChildProcess):
 class ShardProcesses:
     """The pool of shard processes, which exist only inside `running`. Their writes are counted in `meter`."""
 
-    def __init__(self, count: int, options: ProcessOptions, limits: Gateway, clock: Clock, meter: Meter) -> None:
+    def __init__(
+        self,
+        count: int,
+        options: ProcessOptions,
+        limits: Gateway,
+        clock: Clock,
+        meter: Meter,
+        module: Sequence[str] = (),
+    ) -> None:
+        self._module = module or ("dwd.node.shard_processes",)
         self._count, self._options, self._clock, self._meter = count, options, clock, meter
         self._limits = limits.model_copy(update={"worker_silence_seconds": SILENCE_SECONDS})
         self._supervisors: dict[int, WorkerProcess] = {}
@@ -155,7 +164,7 @@ class ShardProcesses:
                     connections.append(Connection(daemon_end))
                     stack.callback(connections[-1].close)
                 await heartbeats.write(to_json(ShardProcessConfig(options=self._options, connections=tuple(inherited))))
-                process = spawn(stack, ("dwd.node.shard_processes",), build, child_socket.fileno(), *inherited)
+                process = spawn(stack, self._module, build, child_socket.fileno(), *inherited)
             line = IpcClient(heartbeats, self._clock, tasks)
             child = self._children[number] = _Child(process, line, self._clock, self._meter, connections)
             stack.push_async_callback(asyncio.to_thread, child.disconnect)

@@ -10,7 +10,8 @@ import gc
 import os
 import signal
 import socket
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from threading import Thread
 
 import uvloop
@@ -35,6 +36,8 @@ from dwd.runtime.workers import WorkerRunner
 
 KEY_CHARACTERS_MAX = 200_000
 """Limits the size of a heartbeat reply."""
+
+OpenServer = Callable[[], AbstractAsyncContextManager[MachineServer]]
 
 
 @frozen
@@ -67,19 +70,23 @@ class Reporter:
         return ShardReport(traffic=traffic, has_more=self._meter.has_more(), leaving=self.leaving)
 
 
-def run_process(descriptor: int) -> None:
+def run_process(descriptor: int, open_server: OpenServer = lambda: nullcontext(MachineServer(OsFiles()))) -> None:
     """Reads the `ShardProcessConfig` from the socket, and serves until the socket is closed."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        runner.run(_serve(descriptor))
-    os._exit(os.EX_OK)
+        runner.run(_start(descriptor, open_server))
 
 
-async def _serve(descriptor: int) -> None:
-    heartbeats, clock = await SocketCarrier.over(socket.socket(fileno=descriptor)), SystemClock()
+async def _start(descriptor: int, open_server: OpenServer) -> None:
+    heartbeats = await SocketCarrier.over(socket.socket(fileno=descriptor))
     config = from_json(ShardProcessConfig, bytes(await heartbeats.read() or b""))
     prepare_process(config.options)
-    server = MachineServer(OsFiles())
-    reporter = Reporter(server.meter)
+    async with open_server() as server:
+        await _serve(server, config, heartbeats)
+        os._exit(os.EX_OK)  # other threads may still use the server
+
+
+async def _serve(server: MachineServer, config: ShardProcessConfig, heartbeats: SocketCarrier) -> None:
+    reporter, clock = Reporter(server.meter), SystemClock()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, setattr, reporter, "leaving", True)
     for inherited in config.connections:
         connection = Connection(socket.socket(fileno=inherited))
