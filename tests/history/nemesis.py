@@ -1,21 +1,23 @@
-"""Does harm from a seed: a sequence of faults, each on some nodes for some time, three kinds side by side.
+"""Does harm from a seed: a sequence of faults, each on some nodes for some time, several kinds side by side.
 
 One track hurts processes and disks, another the network and clocks, so that a leader may be paused inside a partition
 or killed while its clock is wrong. What a track did it undoes before its next fault. The third splits, merges and
-moves shards meanwhile.
+moves shards meanwhile. The fourth kills and pauses shard processes, if the nodes have any.
 """
 
 from __future__ import annotations
 
 import asyncio
+import signal
 from collections.abc import Callable, Iterable, Sequence
-from itertools import permutations
+from itertools import cycle, permutations
 from typing import Any
 
 from tests.history.clients import BUCKET
 from tests.history.record import Fault, History, is_acknowledged
 from tests.history.world import CLOCK, World
 from tests.raft_harness.seeded import SeededRng
+from tests.testing_daemon import has_shard_processes, signal_shard_processes
 
 CALM_SECONDS = (0.3, 2.5)
 """Between two faults of a track, counted from when the cluster did something again."""
@@ -24,6 +26,7 @@ RECOVERY_SECONDS = 30.0
 SHARDS_MAX = 4
 DAY_MS = 86_400_000
 SKEWS_MS = (-DAY_MS, -3_600_000, -7_000, -900, 400, 900, 7_000, 3_600_000, DAY_MS)
+SHARD_PROCESS_FAULTS = {"kill shard processes": signal.SIGKILL, "pause shard processes": signal.SIGSTOP}
 
 Link = tuple[str, str]
 
@@ -46,7 +49,7 @@ class Nemesis:
         self._world = world
         self._history = history
         self._began = began
-        self._rngs = (SeededRng(seed * 7 + 1), SeededRng(seed * 7 + 2), SeededRng(seed * 7 + 3))
+        self._rngs = [SeededRng(seed * 7 + track) for track in (1, 2, 3, 4)]
         self._process_faults: tuple[tuple[int, str], ...] = (
             (5, "kill"),
             (3, "pause"),
@@ -67,6 +70,7 @@ class Nemesis:
             (4, "skew clocks"),
         )
         self._shard_faults: tuple[tuple[int, str], ...] = ((3, "split"), (3, "merge"), (1, "move")) if campaign else ()
+        self._shard_process_faults = [what for what in SHARD_PROCESS_FAULTS if not only or what in only]
         if only:
             self._shard_faults = tuple(fault for fault in self._shard_faults if fault[1] in only)
             self._process_faults = tuple(fault for fault in self._process_faults if fault[1] in only)
@@ -80,6 +84,8 @@ class Nemesis:
                 _ = tracks.create_task(self._hurt_network(stopping, self._rngs[1]))
             if self._shard_faults:
                 _ = tracks.create_task(self._change_shards(stopping, self._rngs[2]))
+            if self._shard_process_faults and has_shard_processes():
+                _ = tracks.create_task(self._hurt_shard_processes(stopping, self._rngs[3]))
 
     # -- processes and disks ------------------------------------------------------------------------------------
 
@@ -113,6 +119,23 @@ class Nemesis:
                     await asyncio.to_thread(world.start, *victims)
             self._note(f"end {what}", victims)
             await self._calm(rng, stopping)
+
+    async def _hurt_shard_processes(self, stopping: Callable[[], bool], rng: SeededRng) -> None:
+        """Notes only faults that hit a process which has applied entries. A long pause gets the process replaced."""
+
+        def send(names: Sequence[str], number: signal.Signals) -> list[str]:
+            return [name for name in names if signal_shard_processes(self._world.folder, name, number)]
+
+        faults = cycle(self._shard_process_faults)
+        what = next(faults)
+        while not stopping():
+            await _hold(rng, *CALM_SECONDS, stopping)
+            if victims := await asyncio.to_thread(send, await self._victims(rng), SHARD_PROCESS_FAULTS[what]):
+                self._note(what, victims)
+                await _hold(rng, 0.2, 8.0, stopping)
+                await asyncio.to_thread(send, victims, signal.SIGCONT)
+                self._note(f"end {what}", victims)
+                what = next(faults)
 
     # -- network and clocks -------------------------------------------------------------------------------------
 

@@ -47,3 +47,13 @@ def test_a_loss_is_found_when_syncs_do_nothing(campaign: Campaign, lying: str) -
     with pytest.raises(Loss, match=r"keys are wrong"):
         campaign.run(2, ignoring=[lying])
     assert campaign.ledger.acknowledged > 0
+
+
+@pytest.mark.campaign
+def test_nothing_is_lost_when_shard_processes_fail_first(made: PowerCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    made.restore()
+    with Campaign(made, seed=1) as campaign:
+        campaign.run(len(KINDS))
+    assert campaign.ledger.acknowledged > 0
+    assert campaign.shard_process_faults == 2 * len(KINDS), "each must hit a process that has applied entries"

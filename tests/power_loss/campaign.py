@@ -4,11 +4,14 @@ A round: all nodes record what is not synced; clients write; at a random instant
 had not synced, or some of it so that writes are torn and reordered, and then perhaps half a batch is left at the end of
 every node's log, so that all replicas doubt their tails at once; all start again; every promise is checked. The same
 seed gives the same operations and instants, though not the same interleaving.
+
+With shard processes, a round first waits until they apply entries. It then kills one node's and pauses another's.
 """
 
 from __future__ import annotations
 
 import argparse
+import signal
 import sys
 import tempfile
 import time
@@ -16,10 +19,12 @@ from collections.abc import Callable, Sequence
 from enum import Enum
 from pathlib import Path
 
+from tests.integration.harness import until
 from tests.power_loss.clients import BUCKET, Writers, check, clients
 from tests.power_loss.ledger import Ledger
 from tests.power_loss.machine import CLOCK, Loss, PowerCluster
 from tests.raft_harness.seeded import SeededRng
+from tests.testing_daemon import find_shard_processes, has_shard_processes, signal_shard_processes
 
 BEGIN_SECONDS = 30.0
 WRITE_SECONDS = (0.3, 3.0)
@@ -43,6 +48,7 @@ class Campaign:
     def __init__(self, cluster: PowerCluster, *, seed: int, say: Callable[[str], None] = print) -> None:
         self.cluster = cluster
         self.ledger = Ledger()
+        self.shard_process_faults = 0
         self._seed = seed
         self._say = say
 
@@ -68,6 +74,19 @@ class Campaign:
             self._round(number, ignoring)
         self.cluster.verify(VERIFY_SECONDS)
 
+    def _hurt_shard_processes(self, rng: SeededRng) -> None:
+        """Needs three nodes with shard replicas to also leave a process that is working when the power fails."""
+        folder, names = self.cluster.folder, sorted(self.cluster.names, key=lambda _: rng.bits(30))
+
+        def find_nodes() -> list[str]:
+            applying = [name for name in names if find_shard_processes(folder, name)]
+            return applying if len(applying) >= min(3, len(names)) else []
+
+        victims = until("shard processes apply entries", find_nodes)
+        for name, number in zip(victims, (signal.SIGKILL, signal.SIGSTOP), strict=False):
+            time.sleep(rng.uniform(*WRITE_SECONDS))
+            self.shard_process_faults += signal_shard_processes(folder, name, number)
+
     def _round(self, number: int, ignoring: Sequence[str]) -> None:
         seed = self._seed * 10_000 + number
         rng = SeededRng(seed)
@@ -75,8 +94,15 @@ class Campaign:
         writers = Writers(self._endpoints, self.ledger, seed)
         if not writers.began.wait(BEGIN_SECONDS):
             raise Loss("nothing can be written")
-        seconds = rng.uniform(*WRITE_SECONDS)
-        time.sleep(seconds)
+        began = CLOCK.monotonic()
+        if has_shard_processes():
+            try:
+                self._hurt_shard_processes(rng)
+            except BaseException:
+                writers.stop()
+                raise
+        time.sleep(rng.uniform(*WRITE_SECONDS))
+        seconds = CLOCK.monotonic() - began
         kind = KINDS[number % len(KINDS)]
         dropped = self.cluster.cut_power(rng if kind is not Kind.ALL else None)
         writers.stop()
