@@ -7,7 +7,7 @@ arrival. Reads wait until an entry of the current term is committed, since the c
 
 With `thrifty_reads`, a voter's request counts as its heartbeat reply for that read only. The request was sent in this
 term after the read arrived, so its sender had not voted in a later term. With three voters, a follower's read needs no
-round.
+round, and does not wait for one that is open.
 
 A learner in a relay tree asks its relay, which batches the read into its next request. A relay forwards others' reads
 at most once per tick, so the leader's load does not grow with the number of learners.
@@ -84,7 +84,21 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
         state.feed = True
         if request.source in state.sworn:
             _reply(state, WaitingRead(request.source, request.read, index_min), index_min, refused=True)
-    _wait(state, WaitingRead(request.source, request.read, index_min))
+    waiting = WaitingRead(request.source, request.read, index_min)
+    if _confirms_leader(state, request):
+        _answer(state, waiting, state.commit)
+    else:
+        _wait(state, waiting)
+
+
+def _confirms_leader(state: State, request: ReadRequest) -> bool:
+    """Returns whether the request alone proves that the commit index is recent enough for its read."""
+    return (
+        state.options.thrifty_reads
+        and not request.doubtful
+        and state.commit >= state.term_start
+        and thrift.confirm(state, request.source, ())
+    )
 
 
 def _receive_relayed_request(state: State, request: ReadRequest) -> None:

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
-from dwd.raft.core.messages import Append, Heartbeat, ReadReply, ReadRequest
+from dwd.raft.core.messages import Append, Heartbeat, ReadReply, ReadRequest, VoteRequest
 from dwd.raft.core.types import Configuration, ReadId
-from tests.raft_harness.single import OPTIONS, Single, alive, append, entry, members
+from tests.raft_harness.single import OPTIONS, Single, alive, append, entry, granted, members
 
 THRIFTY = replace(OPTIONS, thrifty_appends=True, thrifty_reads=True)
 
@@ -107,6 +107,24 @@ def test_no_round_is_needed_when_one_of_three_voters_asks() -> None:
     single = leader(members(3))
     single.step(request(2))
     assert [type(sent) for sent in single.sent] == [ReadReply]
+
+
+def test_a_voter_does_not_wait_for_the_open_round_nor_confirm_it_when_it_asks() -> None:
+    single = leader(members(3))
+    single.node.read_index(ReadId(1))
+    single.step(request(2))
+    assert [(reply.index, reply.refused) for reply in single.take(ReadReply)] == [(single.node.commit(), False)]
+    assert not any(effects.reads for effects in single.effects)
+
+
+def test_a_voter_waits_when_the_leader_has_committed_nothing_in_its_term() -> None:
+    single = Single(members(3), options=THRIFTY)
+    single.campaign()
+    single.step(granted(single.take(VoteRequest)[-1]))
+    single.step(request(2))
+    assert not any(isinstance(sent, ReadReply) for sent in single.sent)
+    single.acknowledge()
+    assert [reply.index for reply in single.take(ReadReply)] == [1]
 
 
 @pytest.mark.parametrize("asking", [request(4), request(2, doubtful=True)], ids=["learner", "doubtful"])
