@@ -15,7 +15,7 @@ from dwd.raft.core.types import Role
 
 def advance_commit(state: State) -> None:
     """Advances the leader's commit index to the last entry that a quorum has stored."""
-    if state.role is not Role.LEADER:
+    if state.commit == state.log.last_index or state.role is not Role.LEADER:
         return
     progress, own = state.progress, state.replica
     agreed = jointly_agreed(
