@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from dwd.base.errors import DwError
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.messages import Message, SnapshotOffer
 from dwd.raft.core.plausible import Refusal
 from dwd.raft.core.types import Entry, HardState, ProposalId, ReadId, Role, SnapshotMeta, WriteId
 
 
-@frozen
+@fast_dataclass
 class ReadReady:
     """The read may be answered once `index` is applied here."""
 
@@ -24,7 +24,7 @@ class ReadRefused:
     error: DwError
 
 
-@frozen
+@fast_dataclass
 class Accepted:
     """The proposal was appended at `index` in `term`. It either commits at that position or never commits."""
 
@@ -69,7 +69,7 @@ class SoftState:
     term: Term
 
 
-@frozen
+@fast_dataclass
 class Effects:
     """The work that the host must do after one step. Only this docstring specifies the order:
 

@@ -5,7 +5,7 @@ Source: Ongaro & Ousterhout 2014, figure 2 (votes, appends); thesis 9.6 (pre-vot
 
 from __future__ import annotations
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Entry, ReadId, SnapshotMeta
 
@@ -38,7 +38,7 @@ class VoteReply:
     """The voter's log lost its tail and may lack what it acknowledged. `unverified_tail` says how its vote counts."""
 
 
-@frozen
+@fast_dataclass
 class Append:
     source: ReplicaId
     target: ReplicaId
@@ -51,7 +51,7 @@ class Append:
     """The leader on whose behalf a relay sends this, or 0 if the leader sends it."""
 
 
-@frozen
+@fast_dataclass
 class AppendReply:
     """Answers an Append. `match` is the last index known to be durable and equal to the leader's.
 
@@ -68,7 +68,7 @@ class AppendReply:
     hint_term: Term
 
 
-@frozen
+@fast_dataclass
 class Heartbeat:
     """`commit` never exceeds what the target is known to match. `round` numbers leadership confirmations."""
 
@@ -87,7 +87,7 @@ class Heartbeat:
     """Asks the receiver to report the responsive learners below it."""
 
 
-@frozen
+@fast_dataclass
 class HeartbeatReply:
     source: ReplicaId
     target: ReplicaId
@@ -100,7 +100,7 @@ class HeartbeatReply:
     below: Report = ()
 
 
-@frozen
+@fast_dataclass
 class ReadRequest:
     """Asks the leader or upstream relay for a read index. Many local reads share one request."""
 
@@ -112,7 +112,7 @@ class ReadRequest:
     """The sender lost its log tail. The leader discards its acknowledgments and replies with its own last index."""
 
 
-@frozen
+@fast_dataclass
 class ReadReply:
     """Answers a ReadRequest. `refused` with index 0 means that leadership was not confirmed, so the reader retries.
 
