@@ -5,6 +5,7 @@ The queue remembers which shards lost entries for lack of room, and the walker f
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Container, Iterable
 
 from dwd.base import backoff
@@ -76,6 +77,7 @@ class HealQueue:
         self.moves_held = False
         """While this is set, `take` returns no block that is merely to be moved."""
         self.on_offer = on_offer
+        self._next_offer: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
         return len(self._items)
@@ -98,7 +100,15 @@ class HealQueue:
         self._insert(item)
         if self.on_offer is not None:
             self.on_offer()
+        if self._next_offer is not None and not self._next_offer.done():
+            self._next_offer.set_result(None)
         return True
+
+    def watch_next_offer(self) -> asyncio.Future[None]:
+        """Returns a future that resolves when a block is queued, or changes its rank or target."""
+        if self._next_offer is None or self._next_offer.done():
+            self._next_offer = asyncio.get_running_loop().create_future()
+        return self._next_offer
 
     def count_at_least(self, urgency: Urgency) -> int:
         """Counts the queued blocks that are at least this urgent."""

@@ -113,8 +113,9 @@ class RepairWorker:
             self._hand_out()
             if not self._batches:
                 return Progress.IDLE
-            done, _ = await asyncio.wait(self._batches, timeout=seconds_left, return_when=asyncio.FIRST_COMPLETED)
-            for task in done:
+            events = [*self._batches, self._queue.watch_next_offer()]
+            _ = await asyncio.wait(events, timeout=seconds_left, return_when=asyncio.FIRST_COMPLETED)
+            for task in [task for task in self._batches if task.done()]:
                 del self._batches[task]
                 task.result()
         return Progress.BUSY

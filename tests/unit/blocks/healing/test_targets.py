@@ -22,6 +22,7 @@ from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
 from dwd.blocks.healing.rebuild_messages import BlockOrder, FragmentAt, RebuildOrder, RebuildReport
 from dwd.blocks.healing.repair_log import RepairState
+from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
 from dwd.blocks.reports import Report, Reports
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -257,6 +258,20 @@ def test_shards_take_turns_when_no_exposed_block_waits(monkeypatch: pytest.Monke
     assert not queue.offer(item(6))
     assert queue.take({TARGET}) == []
     assert [[each.block[0] for each in queue.take()] for _ in range(5)] == [[5], [1, 2], [4], [3], []]
+
+
+async def test_a_new_block_is_begun_at_once_when_another_batch_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.blocks.healing.repair_worker.TURN_SECONDS", 3_600.0)
+    queue, resume = HealQueue(clock := ManualClock()), asyncio.Event()
+    worker = RepairWorker(repairer=Mock(), catalogue=Mock(), queue=queue, walker=Mock(), ledger=Mock(), clock=clock)
+    batches = worker._heal = Mock(side_effect=lambda _: resume.wait())
+    queue.offer(item(1))
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(worker.work())
+        await until(lambda: batches.call_count == 1)
+        queue.offer(item(2, urgency=Urgency.EXPOSED))
+        await until(lambda: batches.call_count == 2)
+        resume.set()
 
 
 async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
