@@ -70,6 +70,11 @@ class OsFile:
                 read_bytes += len(piece)
             return b"".join(pieces)
 
+    def read_direct(self, offset: int, length: int) -> Buffer:
+        with _translate_errors("reading", self._path):
+            content = portable.read_direct(self._descriptor, offset, length) if length >= DIRECT_BYTES_MIN else None
+        return self.read_at(offset, length) if content is None else content
+
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         if not self._reads_nowait:
             return None
@@ -116,6 +121,11 @@ class OsFile:
             with _translate_errors("closing", self._path):
                 os.close(descriptor)
             RESERVED.refill()
+
+
+def read_once(file: File, offset: int, length: int) -> Buffer:
+    """Like `File.read_at`, for bytes that nobody needs again soon. Large reads of an `OsFile` skip the page cache."""
+    return file.read_direct(offset, length) if isinstance(file, OsFile) else file.read_at(offset, length)
 
 
 class OsFiles:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import fcntl
+import mmap
 import os
 import stat
 import tempfile
@@ -17,9 +18,10 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+from dwd.base.buffer_address import address_of
 from dwd.base.units import MIB
 from dwd.runtime import libc
-from dwd.runtime.buffers import page_aligned
+from dwd.runtime.buffers import allocate_write_once, page_aligned
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
@@ -60,6 +62,29 @@ def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> i
             return _preadv(descriptor, (into,), offset, _RWF_NOWAIT)
     vector = _IoVector(ctypes.addressof(ctypes.c_char.from_buffer(into)) if into else 0, len(into))
     return libc.call("preadv2", descriptor, vector, 1, offset, _RWF_NOWAIT)
+
+
+def read_direct(descriptor: int, offset: int, length: int) -> memoryview | None:
+    """Reads any range with O_DIRECT. Returns None if that is unavailable, or if the read is short.
+
+    The file is opened a second time, because the flag would break the unaligned reads of other threads.
+    """
+    skipped = offset % mmap.PAGESIZE
+    size = skipped + length + -(offset + length) % mmap.PAGESIZE
+    target, content = allocate_write_once(size + mmap.PAGESIZE)
+    start = -address_of(target) % mmap.PAGESIZE
+    try:
+        direct = os.open(f"/proc/self/fd/{descriptor}", os.O_RDONLY | os.O_CLOEXEC | _DIRECT)
+    except OSError:  # also for lack of descriptors, which an ordinary read does not need
+        return None
+    try:
+        count = _preadv(direct, (target[start : start + size],), offset - skipped)
+    except OSError as error:
+        _raise_unless_unsupported(error)
+        return None
+    finally:
+        os.close(direct)
+    return content[start + skipped :][:length] if count >= skipped + length else None
 
 
 def write_gathered(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:

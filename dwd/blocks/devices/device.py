@@ -164,12 +164,12 @@ class Device:
             self._repaired.update(f.key for f in fragments if f.repair and len(self._repaired) < REPAIRED_MAX)
             await self._run_append(volumes.put([(f.key, f.head, f.content) for f in fragments]))
 
-    async def get(self, key: FragmentKey, offset: int, length: int) -> Fetched:
+    async def get(self, key: FragmentKey, offset: int, length: int, *, cache: bool = True) -> Fetched:
         """Reads a fragment range. Raises NotFound, Corrupt (also for a read error), Busy or StorageFailed."""
         volumes = self.volumes
         self.active += 1
         try:
-            head, content = await volumes.read(key, offset, length)
+            head, content = await volumes.read(key, offset, length, cache=cache)
         except IndexDamaged:
             raise
         except StorageFailed as error:

@@ -1,10 +1,14 @@
-"""Serves fragment operations for this node's devices."""
+"""Serves fragment operations for this node's devices.
+
+Repair and verification read large fragments past the page cache. That saves a copy, and evicts nothing of the clients.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
@@ -157,7 +161,7 @@ class LocalFragments:
         ):
             began = self._clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
-                fetched = await target.get(key, offset, length)
+                fetched = await target.get(key, offset, length, cache=purpose is Purpose.CLIENT)
             telemetry.transferred(device, "read", len(fetched.content), self._clock.monotonic() - began)
             return fetched
 
@@ -198,7 +202,7 @@ class LocalFragments:
     async def _verify_fragment(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
         size = min(held.length, BLOCK_BYTES)
         async with self.background.holding(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
-            return await verified(held, device.get)
+            return await verified(held, partial(device.get, cache=False))
 
     @asynccontextmanager
     async def piece(self, device: DeviceId, size: int) -> AsyncIterator[None]:

@@ -101,6 +101,25 @@ def test_direct_write_is_continued_and_not_tried_again_where_unsupported(tmp_pat
     file.close()
 
 
+@pytest.mark.usefixtures("system")
+def test_direct_read_is_exact_when_unaligned_or_past_the_end(descriptor: int, tmp_path: Path) -> None:
+    file = os_files.OsFile(descriptor, tmp_path / "file")
+    (tmp_path / "file").unlink()  # as compaction does while a read runs
+    for offset, length in [(0, MIB), (7, MIB), (4095, MIB // 2 + 2), (19, MIB), (20, MIB), (2 * MIB, MIB)]:
+        assert bytes(file.read_direct(offset, length)) == CONTENT[offset : offset + length]
+
+
+def test_direct_read_fails_for_a_bad_sector_but_not_for_lack_of_descriptors(descriptor, tmp_path, monkeypatch):
+    file = os_files.OsFile(descriptor, tmp_path / "file")
+    monkeypatch.setattr(portable, "_DIRECT", 0)
+    monkeypatch.setattr(portable, "_preadv", failing(errno.EIO))
+    with pytest.raises(StorageFailed):
+        file.read_direct(0, MIB)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "open", failing(errno.EMFILE))
+        assert file.read_direct(0, MIB) == CONTENT[:MIB]
+
+
 def without_preadv2(*_arguments: object) -> int:
     raise NotImplementedError("preadv2: flags unavailable on this platform")
 

@@ -15,6 +15,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -32,6 +33,7 @@ from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
 from dwd.runtime.journal.segments import HEADER_BYTES
 from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, GroupCommitWriter
+from dwd.runtime.os_files import read_once
 
 OVERLAY_FLUSH_ROWS = 4_096
 """The number of unflushed changes at which a flush is due."""
@@ -233,9 +235,11 @@ class Volumes:
         """Returns whether the fragment has a deletion that is not yet flushed to the index."""
         return key in self._overlay and self._overlay[key] is None
 
-    async def read(self, key: FragmentKey, offset: int, length: int) -> tuple[FragmentHead, memoryview]:
+    async def read(
+        self, key: FragmentKey, offset: int, length: int, *, cache: bool = True
+    ) -> tuple[FragmentHead, memoryview]:
         """Returns the header and a verified range, clipped to the fragment. Raises NotFound, Corrupt, StorageFailed."""
-        return await self.run(lambda: self.find_and_read(key, offset, length))
+        return await self.run(lambda: self.find_and_read(key, offset, length, cache=cache))
 
     def read_cached(self, key: FragmentKey, offset: int, length: int) -> tuple[FragmentHead, memoryview] | None:
         """Reads from caches without a worker thread. Returns None on a miss or error, so the caller can use `read`."""
@@ -329,18 +333,20 @@ class Volumes:
         self.files.remove(self.policy.path(segment))
         self.files.sync_directory(self.directory)
 
-    def find_and_read(self, key: FragmentKey, offset: int, length: int) -> tuple[FragmentHead, memoryview]:
+    def find_and_read(
+        self, key: FragmentKey, offset: int, length: int, *, cache: bool = True
+    ) -> tuple[FragmentHead, memoryview]:
         """Performs `read` on a worker thread, and retries if compaction moves the fragment during the read."""
         place = self.place_of(key)
         for _ in range(MOVES_MAX):
             try:
-                return self._read(key, place, offset, length)
+                return self._read(key, place, offset, length, cache=cache)
             except (Corrupt, StorageFailed):
                 new_place = self.place_of(key)
                 if new_place == place:
                     raise
                 place = new_place
-        return self._read(key, place, offset, length)
+        return self._read(key, place, offset, length, cache=cache)
 
     def raw(self, key: FragmentKey, place: Place) -> bytes:
         """Returns the verified header and data as stored. Runs on a worker thread. Raises Corrupt or StorageFailed."""
@@ -349,11 +355,13 @@ class Volumes:
         check(key, place, content)
         return content
 
-    def _read(self, key: FragmentKey, place: Place | None, offset: int, length: int) -> tuple[FragmentHead, memoryview]:
+    def _read(
+        self, key: FragmentKey, place: Place | None, offset: int, length: int, *, cache: bool
+    ) -> tuple[FragmentHead, memoryview]:
         if place is None:
             raise _not_found_error(key)
         with self.open_files.reading(place.segment) as file:
-            return read_range(file.read_at, key, place, offset, length)
+            return read_range(file.read_at if cache else partial(read_once, file), key, place, offset, length)
 
     def _release_unsynced_deletes(self, keys: Sequence[FragmentKey]) -> None:
         for key in keys:

@@ -11,10 +11,10 @@ import pytest
 from dwd.base.errors import Corrupt, DeadlineExceeded, NotFound, StorageFailed
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.device import Device
-from dwd.blocks.devices.fragments import Fetched
+from dwd.blocks.devices.fragments import Fetched, Purpose
 from dwd.blocks.devices.volumes import index
 from dwd.blocks.rpc.client import RemoteFragments
-from dwd.runtime.os_files import OsFiles
+from dwd.runtime.os_files import OsFile, OsFiles
 from tests.fakes.memory_blocks import MemoryCluster
 from tests.fakes.waiting import until
 from tests.unit.blocks.test_wire import fragment, one_device
@@ -47,7 +47,7 @@ async def stored(tmp_path: Path) -> AsyncIterator[Stored]:
         yield made
 
 
-def bad_sector(*_: Any) -> Any:
+def bad_sector(*_: Any, **__: Any) -> Any:
     raise StorageFailed("test.bad_sector", "a sector cannot be read")
 
 
@@ -94,6 +94,17 @@ async def test_a_read_ends_at_its_deadline_when_a_thread_hangs_opening_a_volume(
             await stored.get(0.05)
         await until(lambda: stored.local._reading.used == 0)
     assert (await stored.get()).content == b"1" * 9
+
+
+async def test_only_repair_and_verification_bypass_the_cache(stored: Stored, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(OsFile, "read_cached", lambda *_: None)
+    monkeypatch.setattr(OsFile, "read_direct", bad_sector)
+    device, deadline = stored.device.id, stored.cluster.soon
+    assert (await stored.get()).content == b"1" * 9
+    with pytest.raises(Corrupt):
+        await stored.local.get(device, stored.key, offset=0, length=9, deadline=deadline, purpose=Purpose.REPAIR)
+    (held,) = await stored.local.held(device, [stored.key.block], verify=True, deadline=deadline)
+    assert held.sound is False
 
 
 def test_a_cached_read_is_whole_or_nothing_when_the_file_is_real(tmp_path: Path) -> None:
