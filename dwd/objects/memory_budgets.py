@@ -48,6 +48,10 @@ class MemoryBudgets:
         self.reading = ByteBudget(clock, READING_BYTES_MAX, name="blocks being read", limit_min=OVERLOADED_BYTES)
         self.held = DownloadBudget(clock)
 
+    def is_writing_busy(self) -> bool:
+        """Returns whether so many writes are in flight that a block read ahead would only wait in memory."""
+        return self.writing.waiting > 0 or self.writing.used > self.writing.limit // 2
+
 
 class DownloadBudget:
     """Divides memory equally among active downloads. The more there are, the less each fetches at a time."""
@@ -97,8 +101,12 @@ class DownloadBudget:
             self._tier_bytes[tier] = 1 << max(NARROW_BYTES, min(in_time, BLOCK_BYTES)).bit_length() - 1
 
     def has_room(self) -> bool:
-        """Returns whether a range of the usual size fits without waiting. Downloads read ahead only then."""
+        """Returns whether a range of the usual size fits without waiting."""
         return self.budget.free >= self.span_bytes()
+
+    def may_read_ahead(self) -> bool:
+        """Returns whether half of the budget is free. Downloads that hold more already keep the devices busy."""
+        return self.has_spare(0) and self.has_room()
 
     def has_spare(self, size: int) -> bool:
         return self.budget.free - size >= self.budget.limit // 2

@@ -86,7 +86,7 @@ class SpanQueue:
             span.end()
 
     def may_read_ahead(self) -> bool:
-        return not (self._pace and self._pace.span_bytes) and self._held.has_room()
+        return not (self._pace and self._pace.span_bytes) and self._held.may_read_ahead()
 
     def may_widen(self) -> bool:
         """Returns whether a quick remote tier is worth one more span in flight, and memory is spare for it."""

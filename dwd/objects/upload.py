@@ -5,6 +5,7 @@ it is written as a shorter block. So slow uploads cannot block each other, and n
 
 Invariants: at most WRITES_AHEAD blocks are in flight while one is being filled, whatever the object's size.
 A block is read only once the previous write has started, so a request that waits for the write budget holds one block.
+While other writes keep the devices busy, it is read only once the previous write has ended.
 A failed upload leaks nothing. Staged blocks, which are already recorded in the shard, are freed through metadata.
 The other blocks are discarded here. If this node dies before it can discard them, they are later collected by
 the devices' orphan sweep.
@@ -171,12 +172,14 @@ class Upload:
                 self.stored.size += len(chunk)
                 if self.stored.size > OBJECT_BYTES_MAX:
                     raise InvalidArgument("objects.too_large", "an object can be at most 5 TiB", limit=OBJECT_BYTES_MAX)
-                for block in chunker.feed(chunk):
-                    await self._write(block, tasks)
-                    del block
-                del chunk  # no budget counts it while the next one is waited for
+                blocks = chunker.feed(chunk)
+                del chunk  # a joined block has its own copy, and no budget counts this one
+                while blocks:
+                    await self._write(blocks.pop(0), tasks)
                 if self._short_blocks and chunker.held and not self._hold_partial(chunker.held):
                     await self._write(chunker.rest(), tasks)
+                if not chunker.held:
+                    await self._await_writes_if_busy()
                 if self._writing and self._context.clock.monotonic() - self._unstaged_since >= STAGE_SECONDS:
                     await self._stage_all()
         rest = chunker.rest()
@@ -297,6 +300,12 @@ class Upload:
     async def _hash(self, block: Buffer) -> None:
         if self._verified_md5 is None:
             await self._offload(len(block), self._md5.update, block)
+
+    async def _await_writes_if_busy(self) -> None:
+        """Leaves the finished writes in `_writing`, because blocks are staged by age only while it has any."""
+        for write in self._writing:
+            if self._context.budgets.is_writing_busy():
+                _ = await write
 
     async def _await_oldest_write(self) -> None:
         stored = await self._writing[0]

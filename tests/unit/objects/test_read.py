@@ -199,6 +199,15 @@ async def test_room_is_given_back_when_clients_stall_and_leave(node: ObjectNode,
     assert (held.budget.used, held.budget.lent, held.downloads) == (0, 0, 0)
 
 
+@pytest.mark.usefixtures("stored")
+@pytest.mark.parametrize(("others_bytes", "blocks"), [(0, 2), (HELD_BYTES_MAX // 2, 1)])
+async def test_block_is_read_ahead_only_when_memory_is_spare(node: ObjectNode, others_bytes: int, blocks: int) -> None:
+    budget, reader = node.context.budgets.held.budget, await node.service.open(ADMIN, "bkt", "k", deadline=soon())
+    async with budget.holding(others_bytes, deadline=soon()), contextlib.aclosing(reader.spans()) as spans:
+        _ = await anext(spans)
+        assert budget.used - others_bytes == blocks * BLOCK_BYTES
+
+
 async def test_downloads_have_equal_shares_when_there_are_many(node: ObjectNode, stored: bytes) -> None:
     room, share = node.context.budgets.held, HELD_BYTES_MAX // 64
     async with contextlib.AsyncExitStack() as stack:

@@ -9,7 +9,7 @@ import hashlib
 import weakref
 from collections.abc import AsyncGenerator
 from typing import Any
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -197,6 +197,28 @@ async def test_few_blocks_are_on_their_way_at_once_when_devices_are_slow(node: O
     node.shelf.gate.set()
     await upload
     assert node.shelf.writes == 9
+
+
+async def test_no_block_is_read_ahead_when_other_writes_keep_the_devices_busy(node: ObjectNode) -> None:
+    class Watching(Pieces):
+        async def chunks(self) -> AsyncGenerator[Buffer, None]:
+            yield bytes(BLOCK_BYTES)
+            assert len(node.shelf.held) == 1
+
+    node.shelf.gate, writing = asyncio.Event(), node.context.budgets.writing
+    async with writing.holding(WRITING_BYTES_MAX // 2, deadline=soon()), asyncio.TaskGroup() as group:
+        with patch("dwd.objects.upload.HASH_INLINE_BYTES_MAX", BLOCK_BYTES):
+            _ = group.create_task(put(node, Watching(1)))
+            await until(lambda: node.shelf.writes == 1)
+        node.shelf.gate.set()
+
+
+async def test_blocks_are_staged_by_age_when_the_devices_are_busy(node: ObjectNode, monkeypatch) -> None:
+    seen = failing(monkeypatch, DropStaged, Unavailable("test.unused", "no"))
+    monkeypatch.setattr("dwd.objects.upload.STAGE_SECONDS", 0)
+    async with node.context.budgets.writing.holding(WRITING_BYTES_MAX // 2 + 1, deadline=soon()):
+        await put(node, Pieces(1))
+    assert any(isinstance(command, StageBlocks) for command in seen)
 
 
 async def test_body_rides_in_its_command_exactly_up_to_the_inline_limit(node: ObjectNode) -> None:
