@@ -5,7 +5,7 @@ computed on a worker thread. The bytes of a slow client are passed on as they ar
 their memory. Each block decides anew. Only the source limits how long a client may be silent.
 
 Invariants: a buffer that was yielded is never written again; `chunks` returns normally only if the length, signatures
-and digests were right; a grant of `filling` waits for its client for at most FILL_STEPS steps.
+and digests were right; a grant of `filling` that others need waits for its client for at most FILL_STEPS steps.
 Hazard: a forwarded source loses bytes when its `read` is cancelled. So a block is filled by a task that finishes its
 read even after the block was taken from it.
 """
@@ -39,6 +39,8 @@ OFFLOAD_BYTES = 128 * KIB
 HEAD_BYTES = 256 * KIB
 """A client is fast if it sends this much in each step."""
 FILL_STEPS = 4
+SPARE_FILL_STEPS = BLOCK_BYTES // HEAD_BYTES
+"""The limit while another buffer is free. A block that is cut short is copied twice, which fragments the heap."""
 PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
 """A slow client's data is passed on once PIECE_BYTES are buffered, or when more arrives after PIECE_SECONDS."""
 
@@ -263,7 +265,9 @@ class UploadBody:
     async def _fill_while_fast(self, block: _Block) -> None:
         self._filler = asyncio.create_task(self._fill(block))  # noqa: TID251 - `chunks` awaits it
         self._filler.add_done_callback(_consume_exception)
-        for _step in range(FILL_STEPS):
+        for step in range(SPARE_FILL_STEPS):
+            if step >= FILL_STEPS and self._filling.free < BLOCK_BYTES:
+                return
             missing = block.missing
             _ = await asyncio.wait({self._filler}, timeout=self._step_seconds)
             if self._filler.done():

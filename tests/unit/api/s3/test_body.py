@@ -343,6 +343,23 @@ async def test_client_that_pauses_gives_its_buffer_back_and_finishes(executor: T
     assert source.cancelled_reads == 0
 
 
+@pytest.mark.parametrize(("buffers", "is_whole"), [(1, False), (2, True)])
+async def test_steady_client_keeps_its_buffer_only_when_another_is_free(buffers, is_whole, monkeypatch) -> None:
+    source, filling = Fed(bytes(HEAD_BYTES)), Paced(b"", 1, 0).filling
+    filling.set_limit(buffers * BLOCK_BYTES)
+
+    async def send_for_one_step(*_tasks: object, **_options: object) -> None:
+        source.send(bytes(HEAD_BYTES))
+        await asyncio.sleep(0)
+
+    chunks = body_of(source, plan_of(BLOCK_BYTES), None, filling=filling).chunks()
+    with monkeypatch.context() as patch:
+        patch.setattr("asyncio.wait", send_for_one_step)
+        first = await anext(chunks)
+    await chunks.aclose()
+    assert (len(first) == BLOCK_BYTES) is is_whole
+
+
 async def test_closing_a_paused_body_ends_its_read() -> None:
     source, filling = Fed(bytes(HEAD_BYTES)), Paced(b"", 1, 0).filling
     chunks = body_of(source, plan_of(BLOCK_BYTES), None, filling=filling, step_seconds=0.001).chunks()
