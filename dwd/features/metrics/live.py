@@ -22,19 +22,27 @@ class LiveAnswers:
 
     def __init__(self) -> None:
         self._answers: dict[tuple[str, Query], tuple[Sample, Partial]] = {}
+        self._instruments: tuple[metrics.Instrument, ...] = ()
+        self._gauges: dict[str, metrics.Gauge] = {}
 
     def answer(
         self, node: str, queries: Sequence[Query], instruments: Iterable[metrics.Instrument]
     ) -> Work[list[Partial]]:
         """Evaluates the queries on the current gauge values. Raises InvalidArgument if the results are too large."""
-        gauges = {gauge.name: gauge for gauge in instruments if isinstance(gauge, metrics.Gauge)}
+        if (instruments := tuple(instruments)) != self._instruments:
+            self._instruments = instruments
+            self._gauges = {gauge.name: gauge for gauge in instruments if isinstance(gauge, metrics.Gauge)}
+        gauges = self._gauges
         samples: dict[str, Sample] = {}
-        answers, held, effort, values = [], Held(), 0, 0
+        answers: list[Partial] = []
+        held, effort, values = Held(), 0, 0
         for query in queries:
             if query.metric not in samples:
                 samples[query.metric] = gauge_sample(gauges[query.metric]) if query.metric in gauges else {}
-            sample = samples[query.metric]
-            answers.append((yield from self._reduce(node, query, sample, held)) if sample else Partial())
+            if not (sample := samples[query.metric]):
+                answers.append({})
+                continue
+            answers.append((yield from self._reduce(node, query, sample, held)))
             if (values := values + size(answers[-1])) > VALUES_MAX:
                 raise too_large(query)
             if (effort := effort + len(sample) + _QUERY_EFFORT) >= SERIES_A_PIECE:

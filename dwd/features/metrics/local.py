@@ -146,11 +146,13 @@ class LocalHistory:
     async def _evaluate(
         self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
-        live = [query for query in queries if _is_live(query, span)]
-        sampled = [query for query in queries if not _is_live(query, span)]
+        """Reads the current values of gauges directly, and everything else from samples."""
+        live_read = Read.VALUE if span.points == 1 and not span.end_unix_ms else None
+        live = [query for query in queries if query.read is live_read]
+        sampled = [query for query in queries if query.read is not live_read]
         past = iter(await self._evaluate_sampled(node, sampled, span, caller_unix_ms, deadline) if sampled else ())
         present = iter(await self._turns(self._live.answer(node, live, self._instruments())) if live else ())
-        answers = [next(present if _is_live(query, span) else past) for query in queries]
+        answers = [next(present if query.read is live_read else past) for query in queries]
         if live and sampled and sum(map(size, answers)) > VALUES_MAX:
             raise too_large(queries[0])
         return answers
@@ -286,11 +288,6 @@ class LocalHistory:
                 effort = 0
                 yield
         return partials
-
-
-def _is_live(query: Query, span: Span) -> bool:
-    """Returns whether the query asks for a gauge's current value, which is read directly instead of from samples."""
-    return query.read is Read.VALUE and span.points == 1 and not span.end_unix_ms
 
 
 def _build_windows(query: Query, span: Span, ends: list[int]) -> list[tuple[float, float]]:

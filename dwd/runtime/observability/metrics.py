@@ -310,7 +310,12 @@ def gauge(
 def instruments() -> tuple[Instrument, ...]:
     """Returns all declared metrics, sorted by name."""
     with _registering:
-        return tuple(_instruments[name] for name in sorted(_instruments))
+        return _sort_by_name(tuple(_instruments.values()))
+
+
+@lru_cache(maxsize=1)
+def _sort_by_name(declared: tuple[Instrument, ...]) -> tuple[Instrument, ...]:
+    return tuple(sorted(declared, key=lambda instrument: instrument.name))
 
 
 def named(name: str) -> Instrument | None:

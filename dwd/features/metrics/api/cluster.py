@@ -11,9 +11,10 @@ from typing import TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, InvalidArgument
 from dwd.base.ids import NodeId
+from dwd.base.units import KIB
 from dwd.base.work import Work
 from dwd.features.metrics.codec import column_bytes, column_of
-from dwd.features.metrics.evaluation import Partial, merge
+from dwd.features.metrics.evaluation import Partial, merge, size
 from dwd.features.metrics.local import RANGES_AT_ONCE, LocalHistory, range_slot
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
@@ -39,6 +40,10 @@ PROBE_SECONDS = 0.5
 """The timeout for probing a node that failed last time, before it is sent the real query."""
 QUERIES_CACHED = 256
 """Alert rules ask the same queries every few seconds."""
+REQUESTS_CACHED, REQUEST_BYTES_MAX = 16, 32 * KIB
+"""The due rules form only a few different requests. A larger request is parsed each time."""
+MERGED_VALUES_MAX = 100
+"""A result is not kept if the nodes sent more numbers for it."""
 MERGE_SECONDS = 0.1
 """Nodes must answer this long before the deadline."""
 
@@ -65,6 +70,7 @@ class ClusterHistory:
         self._calls = calls
         self._clock = clock
         self._silent: set[NodeId] = set()
+        self._merged: dict[Query, tuple[list[Partial], tuple[Series, ...]]] = {}
         self._ranges = asyncio.Semaphore(2 * RANGES_AT_ONCE)
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
@@ -90,18 +96,14 @@ class ClusterHistory:
         self._silent = set(silent)
         return Answer(
             times_ms=span.times_ms(now_ms),
-            results=await in_turns(_merge_answers(queries, answers)),
+            results=await in_turns(self._merge_answers(queries, answers)),
             unreachable=tuple(sorted(names[node] for node in silent)),
         )
 
     async def tell(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
         """Answers another node. Raises DwError."""
-        require_modest(request.asked)
-        request.DiscardUnknownFields()  # they would make the cache's keys unbounded
-        queries, span = (
-            [_decode_query(query.SerializeToString()) for query in request.asked.queries],
-            span_of(request.asked),
-        )
+        encoded = request.asked.SerializeToString()
+        queries, span = _decode_request(encoded) if len(encoded) <= REQUEST_BYTES_MAX else _parse_request(request.asked)
         name = self._names()[self._node]
         return partials_message(await self._local.tell(name, queries, span, request.now_unix_ms, deadline))
 
@@ -116,6 +118,25 @@ class ClusterHistory:
         reply = await self._calls(node, request, deadline - self._clock.monotonic())
         return partials_of(reply, len(queries), span.points)
 
+    def _merge_answers(
+        self, queries: Sequence[Query], answers: list[list[Partial]]
+    ) -> Work[tuple[tuple[Series, ...], ...]]:
+        """Merges each query's partial answers, or reuses its last result if they are unchanged."""
+        results, merges = [], 0
+        for number, query in enumerate(queries):
+            partials = [answer[number] for answer in answers if answer[number]]
+            merged = self._merged.get(query)
+            if merged is None or merged[0] != partials:
+                merged = partials, (yield from merge(query, partials))
+                if len(self._merged) >= QUERIES_CACHED:
+                    self._merged.clear()
+                if sum(map(size, partials)) <= MERGED_VALUES_MAX:
+                    self._merged[query] = merged
+                if (merges := merges + 1) % 16 == 0:
+                    yield
+            results.append(merged[1])
+        return tuple(results)
+
 
 def grpc_calls(channels: Channels) -> Calls:
     async def tell(node: NodeId, request: pb.TellMetricsRequest, seconds: float) -> pb.TellMetricsReply:
@@ -123,15 +144,6 @@ def grpc_calls(channels: Channels) -> Calls:
         return await call(stub.TellMetrics, request, seconds=seconds, mutation=False)
 
     return tell
-
-
-def _merge_answers(queries: Sequence[Query], answers: list[list[Partial]]) -> Work[tuple[tuple[Series, ...], ...]]:
-    results = []
-    for number, query in enumerate(queries):
-        results.append((yield from merge(query, [partials[number] for partials in answers])))
-        if number % 16 == 15:
-            yield
-    return tuple(results)
 
 
 def request_message(queries: Sequence[Query], span: Span) -> pb.QueryMetricsRequest:
@@ -158,6 +170,17 @@ def query_message(query: Query) -> pb.MetricQuery:
 
 
 _encode_query = lru_cache(maxsize=QUERIES_CACHED)(query_message)
+
+
+@lru_cache(maxsize=REQUESTS_CACHED)
+def _decode_request(encoded: bytes) -> tuple[tuple[Query, ...], Span]:
+    return _parse_request(pb.QueryMetricsRequest.FromString(encoded))
+
+
+def _parse_request(request: pb.QueryMetricsRequest) -> tuple[tuple[Query, ...], Span]:
+    require_modest(request)
+    request.DiscardUnknownFields()  # they would make the cache's keys unbounded
+    return tuple(_decode_query(query.SerializeToString()) for query in request.queries), span_of(request)
 
 
 @lru_cache(maxsize=QUERIES_CACHED)
@@ -201,25 +224,23 @@ def require_modest(request: pb.QueryMetricsRequest) -> None:
 
 
 def partials_message(partials: Sequence[Partial]) -> pb.TellMetricsReply:
-    return pb.TellMetricsReply(
-        columns=[
-            pb.PartialColumn(query=number, labels=dict(group), part=part, values=column_bytes(column))
-            for number, partial in enumerate(partials)
-            for group, parts in partial.items()
-            for part, column in parts.items()
-        ]
-    )
+    reply = pb.TellMetricsReply()
+    for number, partial in enumerate(partials):
+        for group, parts in partial.items():
+            for part, column in parts.items():
+                reply.columns.add(query=number, labels=dict(group), part=part, values=column_bytes(column))
+    return reply
 
 
 def partials_of(reply: pb.TellMetricsReply, queries: int, points: int) -> list[Partial]:
     """Decodes a node's partial answers. Raises Corrupt if they do not match the request."""
-    partials = [Partial() for _ in range(queries)]
+    partials: list[Partial] = [{} for _ in range(queries)]
     for column in reply.columns:
         if column.query >= queries or len(column.values) != 8 * points:
             raise Corrupt("metrics.answer", "a node's response does not match the query")
-        partials[column.query].setdefault(tuple(sorted(column.labels.items())), {})[column.part] = column_of(
-            column.values
-        )
+        labels = column.labels  # its `items` is written in Python, and slow
+        group = tuple([(name, labels[name]) for name in sorted(labels)])
+        partials[column.query].setdefault(group, {})[column.part] = column_of(column.values)
     return partials
 
 

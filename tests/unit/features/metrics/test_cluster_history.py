@@ -126,3 +126,13 @@ async def test_few_ranges_are_evaluated_at_once_and_alerts_wait_for_none(three: 
     assert (await tell(NOW, 0), len(running)) == ([], RANGES_AT_ONCE + 1)
     go_on.set()
     assert len(await waiting) == RANGES_AT_ONCE + 1
+
+
+async def test_result_is_merged_again_only_when_a_value_has_changed(three: Three) -> None:
+    three.nodes["n2"].levels = {"a": 1}
+    first, second = [(await three.ask(Query(metric="level"))).results[0] for _ in range(2)]
+    assert second is first
+    three.nodes["n2"].levels = {"a": 2}
+    assert (await three.ask(Query(metric="level"))).results[0][0].last == 2
+    three.nodes["n2"].levels = {}
+    assert (await three.ask(Query(metric="level"))).results[0] == ()
