@@ -64,7 +64,7 @@ def read_conditions(headers: Mapping[str, str]) -> ReadConditions:
     ):
         return UNCONDITIONAL
     return ReadConditions(
-        if_match=parse_etags(headers.get("if-match", ""), strong=True),
+        if_match=parse_etags(headers.get("if-match", "")),
         if_none_match=parse_etags(headers.get("if-none-match", "")),
         modified_since=_parse_date(headers.get("if-modified-since")),
         unmodified_since=_parse_date(headers.get("if-unmodified-since")),
@@ -86,7 +86,7 @@ def write_precondition(headers: Mapping[str, str]) -> Precondition:
         return NO_CONDITION
     if match is not None and none_match is not None:
         raise InvalidArgument("s3.not_implemented", "If-Match and If-None-Match cannot be combined.")
-    return Precondition(if_match=parse_etags(match or "", strong=True), if_none_match=parse_etags(none_match or ""))
+    return Precondition(if_match=parse_etags(match or ""), if_none_match=parse_etags(none_match or ""))
 
 
 def delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | None:
@@ -108,16 +108,11 @@ def parse_condition(etag: str | None, modified: str | None, size: str | None) ->
     return Sighting(etag=None if etag is None else etag.strip().strip('"'), size=count, modified_unix_seconds=seconds)
 
 
-def parse_etags(text: str, *, strong: bool = False) -> tuple[str, ...]:
-    """Parses an ETag list, removing quotes and W/ prefixes. Raises InvalidArgument for more than ETAGS_MAX.
-
-    If-Match needs the `strong` comparison (RFC 9110, 13.1.1). A weak tag then keeps its prefix, so it matches no
-    object. Dropping the tag instead could make the request unconditional.
-    """
+def parse_etags(text: str) -> tuple[str, ...]:
+    """Parses an ETag list, removing quotes and W/ prefixes. Raises InvalidArgument for more than ETAGS_MAX."""
     if not text:
         return ()
-    parts = (part.strip() for part in text.split(","))
-    tags = tuple(part.replace('W/"', "W/", 1).removeprefix("" if strong else "W/").strip('"') for part in parts)
+    tags = tuple(part.strip().removeprefix("W/").strip('"') for part in text.split(","))
     if len(tags) > ETAGS_MAX:
         raise InvalidArgument("s3.invalid_argument", f"At most {ETAGS_MAX} entity tags are allowed.")
     return tags

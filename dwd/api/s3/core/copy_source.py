@@ -34,7 +34,7 @@ def read_copy_source(headers: Mapping[str, str], *, secure: bool) -> CopySource:
         bucket=bucket,
         key=key,
         precondition=Precondition(
-            if_match=parse_etags(headers.get("x-amz-copy-source-if-match", ""), strong=True),
+            if_match=parse_etags(headers.get("x-amz-copy-source-if-match", "")),
             if_none_match=parse_etags(headers.get("x-amz-copy-source-if-none-match", "")),
         ),
         modified_since_unix_ms=date_ms(headers.get("x-amz-copy-source-if-modified-since")),

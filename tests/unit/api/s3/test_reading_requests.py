@@ -233,8 +233,6 @@ FAILED = "objects.precondition_failed"
         ({"if-match": '"x", "abc"'}, ReadResult.PROCEED),
         ({"if-match": "*"}, ReadResult.PROCEED),
         ({"if-match": '"x"'}, FAILED),
-        ({"if-match": 'W/"abc"'}, FAILED),
-        ({"if-match": 'W/"x", "abc"'}, ReadResult.PROCEED),
         ({"if-none-match": '"abc"'}, ReadResult.NOT_MODIFIED),
         ({"if-none-match": 'W/"abc"'}, ReadResult.NOT_MODIFIED),
         ({"if-none-match": '"x"'}, ReadResult.PROCEED),
@@ -263,13 +261,6 @@ def test_write_condition_is_read_when_s3_offers_it() -> None:
     assert write_precondition({"if-match": '"abc"'}) == Precondition(if_match=("abc",))
     assert write_precondition({"if-none-match": '"abc"'}) == Precondition(if_none_match=("abc",))
     assert code_of(write_precondition, {"if-none-match": "*", "if-match": "a"}) == "s3.not_implemented"
-
-
-def test_weak_etag_stays_a_condition_that_no_write_or_copy_meets() -> None:
-    assert write_precondition({"if-match": 'W/"abc"'}) == Precondition(if_match=("W/abc",))
-    assert write_precondition({"if-none-match": 'W/"abc"'}) == Precondition(if_none_match=("abc",))
-    headers = {"x-amz-copy-source": "bucket/key", "x-amz-copy-source-if-match": 'W/"abc"'}
-    assert read_copy_source(headers, secure=True).precondition.if_match == ("W/abc",)
 
 
 def test_object_headers_are_kept_when_the_client_sends_them() -> None:
