@@ -178,8 +178,8 @@ class Upload:
                     await self._write(blocks.pop(0), tasks)
                 if self._short_blocks and chunker.held and not self._hold_partial(chunker.held):
                     await self._write(chunker.rest(), tasks)
-                if not chunker.held:
-                    await self._await_writes_if_busy()
+                if self._writing and not chunker.held and self._context.budgets.is_writing_busy():
+                    _ = await self._writing[-1]  # it stays queued, or no block would be staged by age
                 if self._writing and self._context.clock.monotonic() - self._unstaged_since >= STAGE_SECONDS:
                     await self._stage_all()
         rest = chunker.rest()
@@ -300,12 +300,6 @@ class Upload:
     async def _hash(self, block: Buffer) -> None:
         if self._verified_md5 is None:
             await self._offload(len(block), self._md5.update, block)
-
-    async def _await_writes_if_busy(self) -> None:
-        """Leaves the finished writes in `_writing`, because blocks are staged by age only while it has any."""
-        for write in self._writing:
-            if self._context.budgets.is_writing_busy():
-                _ = await write
 
     async def _await_oldest_write(self) -> None:
         stored = await self._writing[0]
