@@ -1,11 +1,11 @@
 """Identifies the errors of hard limits, for which retrying cannot help.
 
-They are raised as Busy, because scripts rely on its exit code. HTTP reports a 4xx, and jobs do not retry.
+Most are raised as Busy, because scripts rely on its exit code. HTTP reports a 4xx, and jobs do not retry.
 """
 
 from __future__ import annotations
 
-from dwd.base.errors import Busy, DwError
+from dwd.base.errors import Busy, Conflict, DwError
 
 _CODES = frozenset(
     {
@@ -31,4 +31,4 @@ _CODES = frozenset(
 
 
 def is_fixed_limit(error: DwError) -> bool:
-    return isinstance(error, Busy) and error.code in _CODES
+    return isinstance(error, Busy | Conflict) and error.code in _CODES

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from functools import cache
 
-from dwd.base.errors import DwError
+from dwd.base.errors import Conflict, DwError
 
 _MESSAGES = {
     # Nodes, devices and layouts
@@ -180,6 +180,8 @@ _EVENTS = {
 def reworded_error(error: DwError) -> DwError:
     """Returns a copy of a command's refusal, with the message and hint that users should see."""
     message, hint = _reword(error.message, _MESSAGES), _reword(error.hint, _HINTS)
+    if error.code == "iam.limit":  # stored as Busy, whose exit code would tell scripts to retry in vain
+        return Conflict(error.code, message, hint=hint or "this limit is fixed; remove one first", **error.fields)
     return type(error)(error.code, message, hint=hint, **error.fields)
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.api.rest.core.problems import problem_of
 from dwd.api.s3.errors import s3_error
-from dwd.base.errors import Busy, Conflict, SafetyRefused
+from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.exits import exit_code
 from dwd.features.diagnosis.api.sources import read_policies
 from dwd.features.diagnosis.core.facts import Facts
@@ -95,10 +95,10 @@ async def test_absent_keys_are_named_and_explain_knows_region_and_time(world: Wo
     assert facts.absent_keys == {("policy", "p"): ["aws:sourcevpc"]}
 
 
-async def test_fixed_limit_exits_5_and_is_no_503(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_fixed_limit_invites_no_retry(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(REFERENCES_MAX, Entity.POLICY, 1)
-    with pytest.raises(Busy, match="at most 1") as raised:
+    with pytest.raises(Conflict, match="at most 1") as raised:
         await world.admin("CreateIamGroup", name="many", policies=["readonly", "writeonly"])
     problem = problem_of(raised.value, "", for_operator=True)
     assert (problem["status"], problem["retryable"], s3_error(raised.value).status) == (409, False, 400)
-    assert exit_code(raised.value) == 5
+    assert exit_code(raised.value) == 8
