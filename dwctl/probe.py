@@ -19,7 +19,6 @@ from enum import IntEnum
 from dwctl.credentials import ANEW, CLOCK, Credentials, identity_of, is_issued_by, now_unix_ms
 from dwctl.tables import when
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 
 ADDRESSES_MAX = 8
@@ -238,6 +237,3 @@ def _open_private(path: str, flags: int) -> int:
     import os
 
     return os.open(path, flags, 0o600)
-
-
-offer_moved_names(__name__)

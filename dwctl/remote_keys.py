@@ -12,7 +12,6 @@ from pathlib import Path
 
 from dwd.base.aws_profile import CONFIG_FILE, CREDENTIALS_FILE, AwsKeys, keys_in_environment, keys_in_profile
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.user_files import read_keys, read_secret, read_text
 
 
@@ -83,6 +82,3 @@ def read_option_secret(option: str, file: str | None, *, code: str, code_if_empt
                 code_if_empty, f"the {option} file contains no valid secret: {error.strerror}", hint=hint
             ) from None
         raise NotFound(code, f"cannot read the {option} file: {error.strerror}", hint=hint) from None
-
-
-offer_moved_names(__name__)

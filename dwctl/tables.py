@@ -7,7 +7,6 @@ from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from dwd.base.escaping import visible
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.terminal import columns_of, folded
 from dwd.base.units import format_time
@@ -251,6 +250,3 @@ def _render_blocks(columns: Sequence[Column], cells: Sequence[Sequence[str]], wi
             yield []
         for column, cell in zip(columns, row, strict=True):
             yield from _render_row(pair, sizes, [(column.name, "bold"), (cell, _choose_style(column, cell))])
-
-
-offer_moved_names(__name__)

@@ -4,4 +4,4 @@ import sys
 
 from dwd.base.former_paths import FormerPathFinder
 
-sys.meta_path.append(FormerPathFinder())
+sys.meta_path.insert(0, FormerPathFinder())

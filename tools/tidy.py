@@ -34,12 +34,8 @@ ENTRY_POINTS = frozenset({"dwd.node.cli", "dwctl.main"})
 WITH_FINDER = (
     "dwd/__init__.py",
     "dwctl/__init__.py",
-    "dwctl/commands/cluster/__init__.py",
-    "dwctl/commands/node/__init__.py",
-    "dwctl/commands/raft/__init__.py",
-    "dwd/objects/lifecycle/__init__.py",
 )
-"""They install the finder of former module paths, or offer the names that they had as modules."""
+"""They install the finder of former module paths, and offer the client."""
 FORMER_NAMES = "former_names.py"
 """That finder imports the modules of this name."""
 FOR_TESTS = "dwd/testing/"

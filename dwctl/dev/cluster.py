@@ -16,7 +16,6 @@ from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, load_plan, m
 from dwctl.files import write_whole
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.units import counted
 
@@ -380,6 +379,3 @@ def select(folder: DevFolder, plan: Plan, wanted: str) -> DevNode:
     raise NotFound(
         "dev.no_such_node", f"node {wanted!r} not found", hint="use one of " + ", ".join(n.name for n in plan.nodes)
     )
-
-
-offer_moved_names(__name__)

@@ -18,7 +18,6 @@ from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, free_ports, 
 from dwctl.files import write_whole
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.escaping import shell_word
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 
 RELAY = "_relay"
@@ -148,6 +147,3 @@ def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
 def _plan_node(number: int, ports: Iterator[int]) -> DevNode:
     grpc, s3, admin, regions = (f"127.0.0.1:{next(ports)}" for _ in range(LISTENERS))
     return DevNode(name=f"n{number}", zone=f"z{number}", grpc=grpc, s3=s3, admin=admin, regions=regions)
-
-
-offer_moved_names(__name__)

@@ -15,7 +15,6 @@ from pathlib import Path
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.links import LinkState, Pair, Rule, read_rules
-from dwd.base.former_paths import offer_moved_names
 from dwd.runtime.tcp_proxy import PIECE_BYTES_MAX, Shaper, forward
 
 HOST = "127.0.0.1"
@@ -99,6 +98,3 @@ async def serve(config: Path) -> None:
 if __name__ == "__main__":
     with suppress(KeyboardInterrupt):
         asyncio.run(serve(Path(sys.argv[-1])))
-
-
-offer_moved_names(__name__)

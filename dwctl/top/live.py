@@ -16,7 +16,6 @@ from dwctl.top.rates import Rates
 from dwctl.top.screen import Screen
 from dwctl.top.view import View
 from dwd.base.errors import DwError
-from dwd.base.former_paths import offer_moved_names
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
@@ -75,6 +74,3 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
             screen.draw(page(replace(picture, trouble=trouble), view, *screen.size()))
             for key in screen.wait(1.0 if trouble else seconds_left):
                 view.press(key, picture.panels)
-
-
-offer_moved_names(__name__)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 
@@ -104,6 +103,3 @@ _DESCRIPTIONS = {
 def partition_in_words(value: str) -> str:
     """Describes a kind of partition. An unknown kind, from a newer release, is returned unchanged."""
     return f"{Partition(value).description} ({value})" if value in _DESCRIPTIONS else value
-
-
-offer_moved_names(__name__)

@@ -1,7 +1,7 @@
 """Keeps the module paths and names of earlier releases importable. `former_paths.txt` maps them to the current ones.
 
-The finder is the last one that Python asks, so the table is read only after an import has failed, or a name was
-not found. Names that no current code defines are in modules called `former_names`, which only the table refers to.
+A module gets its former names when it is imported, so its source need not mention them. Names that no current code
+defines are in modules called `former_names`, which only the table refers to.
 
 Invariant: classes and functions stay identical. A former path gives the very module that the current path gives, or a
 copy of its names where a former name now means something else there.
@@ -10,19 +10,42 @@ copy of its names where a former name now means something else there.
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from functools import cache
 from importlib import import_module
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
+from typing import Any
+
+
+class FormerNameLoader(SourceFileLoader):
+    """Loads a current module, and adds its former names."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        if module.__name__ in _list_modules_with_moved_names():
+            _offer_moved_names(module)
+        for former, current in _list_renames(module.__name__):
+            class_name, _, method = former.rpartition(".")
+            if class_name:
+                _add_former_method(vars(module)[class_name], method, current)
+            else:
+                vars(module)[former] = vars(module)[current]
 
 
 class FormerPathFinder:
-    """Finds and loads a module of dwd or dwctl under a former path."""
+    """Finds a module of dwd or dwctl under its current or a former path. It must precede Python's own finders."""
 
-    def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
-        if not name.startswith(("dwd.", "dwctl.")) or (current := current_path(name)) == name:
+    def find_spec(self, name: str, _path: Sequence[str] | None = None, _target: object = None) -> ModuleSpec | None:
+        if not name.startswith(("dwd.", "dwctl.")):
+            return None
+        if (spec := PathFinder.find_spec(name, _path)) is not None:
+            if isinstance(spec.loader, SourceFileLoader):
+                spec.loader = FormerNameLoader(name, spec.loader.path)
+            return spec
+        if (current := current_path(name)) == name:
             return None
         if ":" in current:
             return ModuleSpec(name, self)  # type: ignore[arg-type]
@@ -42,10 +65,7 @@ class FormerPathFinder:
             return
         path, _, member = current_path(module.__name__).partition(":")
         current = import_module(path)
-        if not member:
-            offer_moved_names(path)
-        pairs = (renamed.split("=") for renamed in _table().get(module.__name__, [])[1:])
-        former_names = {former: getattr(current, name) for former, name in pairs}
+        former_names = {former: getattr(current, name) for former, name in _list_renames(module.__name__)}
         if any(vars(current).get(name, value) is not value for name, value in former_names.items()):
             vars(module).update(vars(current) | vars(module) | former_names)
             return
@@ -54,27 +74,54 @@ class FormerPathFinder:
         sys.modules[module.__name__] = getattr(current, member) if member else current
 
 
-def offer_moved_names(module: str) -> None:
-    """Lets a module provide its names that the table lists as moved or renamed. Each is loaded when it is used."""
-
-    def load_moved_name(name: str) -> object:
-        if name.startswith("_") or (row := _table().get(f"{module}.{name}")) is None:
-            raise AttributeError(f"module {module!r} has no attribute {name!r}")
-        path, _, member = row[0].partition(":")
-        return getattr(import_module(path), member)
-
-    vars(sys.modules[module])["__getattr__"] = load_moved_name
-
-
 def current_path(name: str) -> str:
     """Returns the path that a module has now."""
     if name in _table():
-        return _table()[name][0]
+        return _table()[name].partition(" ")[0]
     package, _, last = name.rpartition(".")
     return f"{current_path(package)}.{last}" if package else name
 
 
+def _offer_moved_names(module: ModuleType) -> None:
+    """Lets a module provide the names that have left it. Each is loaded when it is used."""
+
+    def load_moved_name(name: str) -> object:
+        path, _, member = _table().get(f"{module.__name__}.{name}", "").partition(":")
+        if not member:
+            raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+        return getattr(import_module(path), member)
+
+    vars(module)["__getattr__"] = load_moved_name
+
+
+def _add_former_method(owner: type[Any], former: str, current: str) -> None:
+    """Makes the former name an alias. A subclass that overrides it also overrides the current name."""
+    setattr(owner, former, vars(owner)[current])
+    earlier_hook = vars(owner).get("__init_subclass__")
+
+    def copy_override(subclass: type[Any], **options: object) -> None:
+        if earlier_hook is None:
+            super(owner, subclass).__init_subclass__(**options)
+        else:
+            earlier_hook.__func__(subclass, **options)
+        members = next(vars(base) for base in subclass.__mro__ if former in vars(base) or current in vars(base))
+        if current not in members:
+            setattr(subclass, current, members[former])
+
+    owner.__init_subclass__ = classmethod(copy_override)
+
+
+def _list_renames(module: str) -> list[list[str]]:
+    """Returns pairs of a former and a current name."""
+    return [rename.split("=") for rename in _table().get(module, "").split()[1:]]
+
+
 @cache
-def _table() -> dict[str, list[str]]:
+def _list_modules_with_moved_names() -> set[str]:
+    return {former.rpartition(".")[0] for former, row in _table().items() if ":" in row}
+
+
+@cache
+def _table() -> dict[str, str]:
     lines = Path(__file__).with_suffix(".txt").read_text(encoding="ascii").splitlines()
-    return {former: rest for former, *rest in map(str.split, lines) if former != "#"}
+    return dict(line.split(" ", 1) for line in lines if not line.startswith("#"))

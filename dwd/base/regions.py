@@ -8,7 +8,6 @@ from enum import IntEnum
 
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.failovers import Failover, FailoverKind, Outcome
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
 from dwd.base.strong_buckets import Pact
@@ -184,6 +183,3 @@ def _require_region(regions: Iterable[Region], wanted: str | int) -> Region:
     raise NotFound(
         "geo.no_such_region", f"region {wanted!r} not found", hint="run `dwctl region list` to see the regions"
     )
-
-
-offer_moved_names(__name__)

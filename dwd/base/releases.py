@@ -12,7 +12,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from dwd.base.errors import InvalidArgument, VersionRefused
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.version import VERSION
 
@@ -100,6 +99,3 @@ def require_not_later(version: int, what: str, *, series: str = "") -> None:
             ),
             hint=f"run {later}; `dwctl upgrade rollback` shows whether a rollback is possible",
         )
-
-
-offer_moved_names(__name__)

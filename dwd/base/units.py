@@ -7,8 +7,6 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
 
-from dwd.base.former_paths import offer_moved_names
-
 KIB = 1024
 MIB = 1024 * KIB
 GIB = 1024 * MIB
@@ -111,6 +109,3 @@ def first_few(names: Iterable[object], most: int = 6) -> str:
 def natural(name: str) -> str:
     """Returns a natural sort key, which puts n2 before n10."""
     return re.sub("[0-9]+", lambda number: number[0].zfill(20), name)
-
-
-offer_moved_names(__name__)

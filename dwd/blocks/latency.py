@@ -19,7 +19,6 @@ from dataclasses import dataclass, field
 
 from dwd.base.balance import Load
 from dwd.base.clock import Clock
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.core.breaker import Breaker, BreakerState
@@ -272,6 +271,3 @@ class UnhedgedLatencies(Latencies):
 
     def sluggish(self, device: DeviceId) -> bool:  # noqa: ARG002
         return False
-
-
-offer_moved_names(__name__)

@@ -11,7 +11,6 @@ from enum import Enum
 
 from dwd.base.clock import Clock
 from dwd.base.former_keywords import accept_former_keywords
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 
@@ -60,6 +59,3 @@ class WriteFaults:
     def forget(self, device: DeviceId) -> None:
         """Clears the fault after a successful write."""
         self._noted.pop(device, None)
-
-
-offer_moved_names(__name__)

@@ -11,7 +11,6 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvariantViolation
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
@@ -192,6 +191,3 @@ async def until_uncontended(
 def numbered(number: int) -> str:
     """Returns a zero-padded name that sorts in numeric order."""
     return f"{number:020}"
-
-
-offer_moved_names(__name__)

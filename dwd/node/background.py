@@ -10,7 +10,6 @@ from functools import partial
 import structlog
 
 from dwd.api.admin.context import SurvivalContext
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.fragments import FragmentRouter
@@ -393,6 +392,3 @@ def _build_reports(
         topology=topology,
         clock=node_context.clock,
     )
-
-
-offer_moved_names(__name__)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.cluster.sharding.balancer_worker import BalancerWorker
 from dwd.cluster.sharding.context import ShardContext
 from dwd.cluster.sharding.gauges import Gauges
@@ -21,6 +20,3 @@ def shard_context(node_context: NodeContext, network: Network, metadata: Metadat
     survey, store = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), BalancerStore(meta, clock)
     balancer = BalancerWorker(meta=meta, survey=survey, store=store, jobs=jobs, clock=clock)
     return ShardContext(gauges=gauges, survey=survey, store=store, balancer=balancer)
-
-
-offer_moved_names(__name__)

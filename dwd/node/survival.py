@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dwd.api.admin.context import SurvivalContext
 from dwd.base.admission import Admission
-from dwd.base.former_paths import offer_moved_names
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.rpc.fleet import GrpcFleet
 from dwd.cluster.failover.context import LocalContext
@@ -57,6 +56,3 @@ def survival_context(
         maintenance=Maintenance(meta, clock, now_ms=metadata.host.unix_ms),
         door=state,
     )
-
-
-offer_moved_names(__name__)

@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import fast_dataclass
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
@@ -227,6 +226,3 @@ async def bucket_for(
     access = await visit(context, caller, bucket, deadline=deadline)
     access.require(action, key)
     return access.row
-
-
-offer_moved_names(__name__)

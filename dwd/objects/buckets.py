@@ -11,7 +11,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import not_offered
@@ -263,6 +262,3 @@ async def access_documents(
     rules = BucketRules(owner=owner, ownership=ownership or Ownership.WRITER, block=block)
     documents[ACL] = encode_acl(await list_wanted(context, rules, wish, owner, deadline=deadline))
     return documents
-
-
-offer_moved_names(__name__)

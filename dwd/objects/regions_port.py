@@ -11,7 +11,6 @@ from typing import Protocol, TypeVar, runtime_checkable
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import LogIndex
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.replication import Replication
@@ -208,6 +207,3 @@ def plugged(port: P | None) -> P:
     if port is None:
         raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")
     return port
-
-
-offer_moved_names(__name__)

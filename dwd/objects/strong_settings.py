@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.regions import FederationConfig
 from dwd.base.replication import REPLICATION, decode_replication
 from dwd.base.strong_buckets import Pact
@@ -25,6 +24,3 @@ def incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mappi
     if not all(settings.holds_all(region) for region in charter.members() if region.number in pact.holders):
         return "excluding a voting region, entirely or through rules"
     return ""
-
-
-offer_moved_names(__name__)

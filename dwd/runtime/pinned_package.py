@@ -13,9 +13,11 @@ import sys
 import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from importlib.machinery import ModuleSpec, SourceFileLoader
+from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_file_location
 from pathlib import Path
+
+from dwd.base.former_paths import FormerNameLoader
 
 _PACKAGE = "dwd"
 _PARENT = str(Path(__file__).parents[2])
@@ -63,7 +65,7 @@ class _Finder:
         return None if path is None else spec_from_file_location(name, path, loader=_Loader(name, path))
 
 
-class _Loader(SourceFileLoader):
+class _Loader(FormerNameLoader):
     def get_data(self, path: str) -> bytes:
         return read_data(path)
 

@@ -20,7 +20,6 @@ import structlog
 from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation, NotFound, OutcomeUnknown, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.runtime import changes
 from dwd.runtime.observability import metrics
@@ -305,6 +304,3 @@ class _Run:
             last_error=self.last_error,
             last_error_ms=self.last_error_ms,
         )
-
-
-offer_moved_names(__name__)

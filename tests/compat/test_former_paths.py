@@ -5,10 +5,11 @@ import subprocess
 import sys
 from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
-from dwd.base.former_paths import current_path
+from dwd.base.former_paths import FormerNameLoader, _table, current_path
 
 ROOT = Path(__file__).parents[2]
 MODULES = sorted({name for path in ROOT.glob("tests/compat/kept/*/modules.txt") for name in path.read_text().split()})
@@ -25,7 +26,7 @@ ours = {module for name, module in sys.modules.items() if name.startswith("dw") 
 ours = {module for module in ours if module.__spec__.origin}
 print(len(ours) - len({module.__file__ for module in ours}), "loaded twice")
 from dwd.base.former_paths import _table
-for former, (current, *_) in _table().items():
+for former, current in _table().items():
     if ":" in current:
         (module, name), (home, member) = former.rsplit(".", 1), current.split(":")
         value = getattr(__import__(module, fromlist=[name]), name)
@@ -104,10 +105,36 @@ def test_former_tables_include_the_features_when_nothing_else_was_imported():
 
 
 @pytest.mark.slow
-def test_start_reads_neither_the_table_nor_former_names():
+def test_start_imports_no_module_of_former_names():
     script = (
         "import sys, dwctl.main, dwd.node.cli, dwd.node.features, dwd.node.background;"
-        "assert dwd.base.former_paths._table.cache_info().misses == 0;"
         "assert not [name for name in sys.modules if name.endswith('.former_names')]"
     )
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+RENAMED = """
+def load(): return "loaded"
+class Store:
+    def read(self): return "read"
+    def write(self): return "written"
+    def copy(self): return self.read(), self.write()
+"""
+
+
+def test_renamed_functions_can_be_called_and_overridden_by_their_former_names(tmp_path, monkeypatch):
+    (tmp_path / "sample.py").write_text(RENAMED)
+    monkeypatch.setitem(_table(), "dwd.sample", "dwd.sample visit=load Store.look=read Store.keep=write")
+    module = ModuleType("dwd.sample")
+    FormerNameLoader("dwd.sample", str(tmp_path / "sample.py")).exec_module(module)
+
+    class Mixin:
+        def keep(self):
+            return "skipped"
+
+    class LoudStore(Mixin, module.Store):
+        def look(self):
+            return super().look().upper()
+
+    assert (module.visit(), module.Store().look()) == ("loaded", "read")
+    assert LoudStore().copy() == ("READ", "skipped")

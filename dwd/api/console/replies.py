@@ -11,7 +11,6 @@ from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.units import KIB
 
 FORM_BYTES_MAX = 64 * KIB
@@ -52,6 +51,3 @@ async def read_form(incoming: MountRequest, bytes_max: int = FORM_BYTES_MAX) -> 
         raise InvalidArgument("rest.body_too_large", f"a form can have at most {FIELDS_MAX} fields")
     fields = reversed(data.decode(errors="replace").split("&"))
     return Arguments(pair for field in fields for pair in parse_query(field))
-
-
-offer_moved_names(__name__)

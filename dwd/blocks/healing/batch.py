@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dwd.base.errors import DwError
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import GroupId
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import UpdateBlock
@@ -40,6 +39,3 @@ async def update_rows(
     for start in range(applied_count, len(updates), SINGLES_AT_ONCE):
         errors += await run_all([update_row(update) for update in updates[start : start + SINGLES_AT_ONCE]])
     return errors
-
-
-offer_moved_names(__name__)

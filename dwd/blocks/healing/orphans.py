@@ -29,7 +29,6 @@ import structlog
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, Stamp, hex_id, stamp_of
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
@@ -255,6 +254,3 @@ class OrphanWorker:
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + OWNER_SECONDS
-
-
-offer_moved_names(__name__)

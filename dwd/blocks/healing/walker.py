@@ -18,7 +18,6 @@ from dataclasses import dataclass
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId, LogIndex
 from dwd.base.units import DAY_SECONDS
@@ -353,6 +352,3 @@ class Walker:
         if up - self._seen[0] or world.epoch != self._seen[1]:
             _ = self._queue.unpark()
         self._seen = (up, world.epoch)
-
-
-offer_moved_names(__name__)

@@ -24,7 +24,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import BlockId, DeviceId, NodeId, hex_id
 from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.units import KIB, MIB
@@ -317,6 +316,3 @@ def _decode_empty(_: memoryview) -> None:
 
 def _log_failure(task: str, error: BaseException) -> None:
     _log.warning("fragment stream failed", task=task, error=str(error))
-
-
-offer_moved_names(__name__)

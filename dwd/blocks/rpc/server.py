@@ -7,7 +7,6 @@ from typing import Any, TypeAlias
 
 import grpc
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import DeviceId, parse_hex_id
 from dwd.blocks.rpc import wire
 from dwd.blocks.rpc.handler import FragmentHandler
@@ -41,6 +40,3 @@ class FragmentServer(FragmentHandler):
 
     async def _exchange(self, _: object, context: Context) -> None:
         await self.serve(GrpcServed[Buffer](context))
-
-
-offer_moved_names(__name__)

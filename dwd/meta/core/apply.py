@@ -17,7 +17,6 @@ from collections.abc import Callable
 from typing import Protocol
 
 from dwd.base.errors import Conflict, DwError, InvariantViolation
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.core import idempotency as answers
@@ -302,6 +301,3 @@ class Engine:
             self.version = version
             self._upgraded(version)
         return receipt
-
-
-offer_moved_names(__name__)

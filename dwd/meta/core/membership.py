@@ -18,7 +18,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
@@ -321,6 +320,3 @@ def _keeps_quorum(coming: Collection[NodeId], going: Collection[NodeId], seen: L
     working = sum(1 for n in voting if _is_working(n, seen))
     lasting = sum(1 for n in staying if _is_working(n, seen)) + len(coming)
     return working > len(voting) // 2 and lasting > (len(staying) + len(coming)) // 2
-
-
-offer_moved_names(__name__)

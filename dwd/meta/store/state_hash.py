@@ -22,7 +22,6 @@ from typing import Any, LiteralString
 import apsw
 
 from dwd.base.errors import Corrupt, InvariantViolation
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import LogIndex
 from dwd.base.sql_text import identifier, placeholders
 from dwd.meta.core.tx import Row
@@ -313,6 +312,3 @@ def _decode(encoded: bytes) -> dict[str, int]:
 
 def _parse_checkpoint(row: Row) -> StateHash:
     return StateHash(index=LogIndex(row[0]), definition=row[1], digest=row[2])
-
-
-offer_moved_names(__name__)

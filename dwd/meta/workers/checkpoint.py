@@ -15,7 +15,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import GroupId, LogIndex, NodeId, hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
@@ -236,6 +235,3 @@ class CheckpointWorker:
             except DwError as error:
                 _log.info("leadership transfer failed", group=status.group, to=hex_id(node), error=str(error))
         await self._checker.quarantine(status.group, wrong.replica, wrong.reason)
-
-
-offer_moved_names(__name__)

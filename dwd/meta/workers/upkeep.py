@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from dwd.base.clock import Clock
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, stamp_of
 from dwd.base.limits import CALL_SECONDS
@@ -133,6 +132,3 @@ class UpkeepWorker:
         self._swept_at[group] = now + SWEEP_SECONDS
         self._swept.note(group, trimmed.index, until=now + QUIET_SWEEP_SECONDS)
         return False
-
-
-offer_moved_names(__name__)

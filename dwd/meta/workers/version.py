@@ -15,7 +15,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
@@ -95,6 +94,3 @@ def allowed_version(topology: Topology) -> int:
     supported = min((row.version_newest for row in topology.nodes), default=0)
     limit = VERSION_MAX.of(topology)
     return supported if limit is None else min(supported, limit)
-
-
-offer_moved_names(__name__)

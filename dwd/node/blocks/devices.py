@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.device import Device
@@ -129,6 +128,3 @@ def _describe(slot: DeviceDir, device: DeviceId) -> LocalDevice:
         zone=slot.zone,
         rack=slot.rack,
     )
-
-
-offer_moved_names(__name__)

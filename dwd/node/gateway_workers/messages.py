@@ -13,7 +13,6 @@ from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.admission import Admission
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
 from dwd.base.slo.meter import Count
@@ -155,6 +154,3 @@ def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool, byte
     record.caller, record.error, record.s3_error, auth_type, version = fields
     record.facts = RequestFacts(auth_type=auth_type, signature_version=version)
     return Reply(**head, headers=headers, touched=[Touched(**item) for item in touched]), streams, spans.encode()
-
-
-offer_moved_names(__name__)

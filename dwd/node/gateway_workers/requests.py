@@ -16,7 +16,6 @@ from functools import lru_cache
 from ipaddress import ip_network
 from operator import attrgetter
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.features.intrusion.core.activity import Overwrites, looks_encrypted
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Interface, Request
 from dwd.runtime.observability.metrics import Audience, counter
@@ -171,6 +170,3 @@ def _list_networks(address: str) -> tuple[str, ...]:
         return tuple(str(ip_network((address, bits), strict=False)) for bits in ((64, 48) if ":" in address else (24,)))
     except ValueError:
         return ()
-
-
-offer_moved_names(__name__)

@@ -18,7 +18,6 @@ from yarl import URL
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.units import KIB
 from dwd.base.version import VERSION
 from dwd.net.http.egress import PRIVATE, AddressRefused, EgressPolicy
@@ -169,6 +168,3 @@ def translated(error: Exception) -> DwError:
 def lower(headers: Mapping[str, str]) -> dict[str, str]:
     """Returns the headers with lower-case names."""
     return {name.lower(): value for name, value in headers.items()}
-
-
-offer_moved_names(__name__)

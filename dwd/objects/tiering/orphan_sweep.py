@@ -15,7 +15,6 @@ from collections.abc import Sequence
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, BlockId
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
@@ -124,6 +123,3 @@ class TierSweep:
             for owned in answer.blocks:
                 del unowned[owned.stored.block]
         return tuple(unowned.values())
-
-
-offer_moved_names(__name__)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.raft.core.quorum import majority
 
@@ -59,6 +58,3 @@ def _measure_from_median(own: float, clocks: Sequence[float]) -> tuple[float, fl
     low, high = ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2]
     nearest = min(max(own, low), high)
     return own - nearest, nearest
-
-
-offer_moved_names(__name__)

@@ -7,7 +7,6 @@ Priority affects only when candidates start; safety never depends on it.
 from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
 from dwd.raft.core import read, relay, thrift, unverified_tail
 from dwd.raft.core.log_view import entry_bytes, total_bytes
@@ -234,6 +233,3 @@ def become_leader(state: State) -> None:
     state.append((noop,))
     state.uncommitted_bytes += entry_bytes(noop)
     state.feed = True
-
-
-offer_moved_names(__name__)

@@ -11,7 +11,6 @@ from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import InvariantViolation, NotLeader
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core.configurations import Configurations
 from dwd.raft.core.log_view import LogView
@@ -279,6 +278,3 @@ def start(
     state.outbox.hard_state_changed = lost_term
     state.outbox.written_commit = hard_state.commit
     return state
-
-
-offer_moved_names(__name__)

@@ -23,7 +23,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, InvariantViolation, NoSpace
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.raft.core.types import Entry, SnapshotMeta
 from dwd.raft.host.open_machines import OpenMachines
@@ -231,6 +230,3 @@ class Applier:
     def _resume(self) -> None:
         self._pausing = False
         self._start_batch()
-
-
-offer_moved_names(__name__)

@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import Protocol
 
-from dwd.base.former_paths import offer_moved_names
-
 
 class Evictable(Protocol):
     def rest(self) -> None:
@@ -36,6 +34,3 @@ class OpenMachines:
 
     def closed(self, machine: Evictable) -> None:
         self._open.pop(id(machine), None)
-
-
-offer_moved_names(__name__)

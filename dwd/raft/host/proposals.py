@@ -19,7 +19,6 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 
 from dwd.base.errors import Busy, DeadlineExceeded, DwError, NoSpace, OutcomeUnknown, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import GroupId, LogIndex, Term
 from dwd.base.units import KIB
 from dwd.raft.core.effects import Accepted, Refused
@@ -206,6 +205,3 @@ def _make_overwritten_error(group: GroupId) -> Unavailable:
         "the command was overwritten by an entry from another leader; nothing was changed",
         group=group,
     )
-
-
-offer_moved_names(__name__)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import NodeId
 from dwd.raft.core.messages import Heartbeat, HeartbeatReply
 from dwd.raft.core.types import NO_REPLICA
@@ -40,6 +39,3 @@ def reference_nodes(replica: Replica) -> list[NodeId]:
     members = configuration.members
     after = bisect_right(members, replica.id, key=lambda member: member.replica)
     return [members[(after + step) % len(members)].node for step in range(min(NEIGHBOURS, len(members)))]
-
-
-offer_moved_names(__name__)

@@ -23,7 +23,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, SafetyRefused, VersionRefused
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, RecoveryOrder, decode_order, encode_order
@@ -242,6 +241,3 @@ def _load(files: Files, path: Path) -> Record:
         return Record(epoch=int(document["epoch"]), fenced_by=int(document["fenced_by"]), **orders)
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("raft.recovery_record", f"{path} cannot be read", hint="restore it from a copy") from error
-
-
-offer_moved_names(__name__)

@@ -23,7 +23,6 @@ from dataclasses import asdict
 from typing import Any
 
 from dwd.base.errors import Corrupt
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 
@@ -312,6 +311,3 @@ def _decode_group_plan(document: Any) -> GroupPlan:
             "survivors": tuple(Survivor(**survivor) for survivor in document["survivors"]),
         }
     )
-
-
-offer_moved_names(__name__)

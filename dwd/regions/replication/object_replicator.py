@@ -10,7 +10,6 @@ from itertools import accumulate
 
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_of
 from dwd.base.limits import SLOW_LINK_SECONDS
@@ -336,6 +335,3 @@ def awaited_count(view: ControlView) -> Failover | None:
     """Returns the failover whose RPO this region has to correct before it sends anything."""
     fence = None if (federation := view.federation()) is None else federation.uncounted_fence()
     return None if fence is None or view.topology().setting(SENT_UNCOUNTED) == fence.name else fence
-
-
-offer_moved_names(__name__)

@@ -14,7 +14,6 @@ from dataclasses import replace
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, DwError, Unavailable
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.versions import CURRENT, LATEST
@@ -229,6 +228,3 @@ async def _marker_for(source: Source, unsaved: Item) -> Item:
     content = Content(size=0, etag="", modified=Stamp(stamp + 1 if taken else stamp - 1), marker=True)
     slot = replace(unsaved.slot, name=content.modified)
     return Item(saved=SavedVersion(name=name, content=content), bucket=unsaved.bucket, slot=slot, content=content)
-
-
-offer_moved_names(__name__)

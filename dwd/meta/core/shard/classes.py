@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.base.former_paths import offer_moved_names
 from dwd.base.ids import BlockId
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
@@ -85,6 +84,3 @@ def settle(tx: Tx, block: BlockId, storage_class: str) -> int:
     """Marks the block's transition to this class as done. Returns 1 if it was pending, else 0."""
     tx.run("UPDATE block_classes SET due = 0 WHERE block = ? AND class = ? AND due = 1", (block, storage_class))
     return tx.changed()
-
-
-offer_moved_names(__name__)
