@@ -58,7 +58,7 @@ class RegionRemoveKind:
             await self._check_dangers(checked_config, region, force=False)
 
         def amend(charter: FederationConfig) -> FederationConfig:
-            if charter.revision != checked_config.revision:  # it may have been open meanwhile
+            if charter.revision != checked_config.revision:  # the region may have reopened meanwhile
                 raise Unavailable("failover.charter_changed", "the regions have changed since the plan was created")
             return transitions.remove(charter, spec.source)
 
@@ -78,7 +78,7 @@ class RegionRemoveKind:
         def warn_or_refuse(code: str, danger: str, advice: str) -> None:
             warnings.append(job_spec.overridden(code, danger, advice, force=force))
 
-        if broken := ", ".join(_broken_strong_buckets(charter, region)):
+        if broken := ", ".join(_find_endangered_buckets(charter, region)):
             danger = f"these strong buckets would lose their majority or their second copy: {broken}"
             warn_or_refuse("failover.strong_voter", danger, "run `dwctl geo bucket NAME --consistency local` first")
         if region.witness:
@@ -124,7 +124,7 @@ class RegionRemoveKind:
         return standing.is_settled
 
 
-def _broken_strong_buckets(charter: FederationConfig, region: Region) -> list[str]:
+def _find_endangered_buckets(charter: FederationConfig, region: Region) -> list[str]:
     """Returns the strong buckets that would lose their majority or their second copy without the region."""
     remaining = {member.number for member in charter.members()} - {region.number}
     return [

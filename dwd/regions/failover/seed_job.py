@@ -47,7 +47,7 @@ class SeedKind:
         if not federation.own.seeding:
             return JobPlan(steps=(SERVE,), lines=(f"{name} does not need seeding",))
         source_estimates = await asyncio.gather(
-            *(self._estimate(federation, source) for source in _sources(federation))
+            *(self._estimate(federation, source) for source in _pending_sources(federation))
         )
         estimates = tuple(line for _, line in source_estimates)
         if arguments:
@@ -95,17 +95,17 @@ class SeedKind:
         return size, f"from {source.name}: {job_spec.lacking(status)}{times}"
 
     async def _wait_until_seeded(self, job: RunningJob) -> None:
-        """Returns once all buckets are known and seeded. Each region queues everything, but one copy is sent."""
+        """Waits until all buckets are known and seeded. Every source queues all objects, but only one copy is sent."""
         parts, total, left_before = self._parts, job.plan.total, 0
         while True:
             federation, began = await self._federation(), parts.clock.monotonic()
             left, blocker = 0, ""
-            for source in _sources(federation):
+            for source in _pending_sources(federation):
                 status = await parts.gate.standing(federation.charter, source, federation.own, without_parked=True)
                 left = max(left, status.arrears.bytes)
                 if status.accounts_differ:
                     blocker = f"{source.name} to send {job_spec.lacking(status)}"
-            if not blocker and (bucket := self._bucket_reading_through((await self._federation()).own)):
+            if not blocker and (bucket := self._find_unseeded_bucket((await self._federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else 0
             total = max(total, left)
@@ -119,7 +119,7 @@ class SeedKind:
         proofs: dict[RegionId, SyncCheck] = {}
         while True:
             federation = await self._federation()
-            for source in _sources(federation):
+            for source in _pending_sources(federation):
                 proof = proofs.setdefault(source.number, SyncCheck(since_unix_ms=since_unix_ms))
                 if not await self._parts.anti_entropy.prove(federation.own, source, proof):
                     await job.report(blocker=proof.flaw)
@@ -133,7 +133,7 @@ class SeedKind:
                 return
             await job.wait(LOOK_SECONDS)
 
-    def _bucket_reading_through(self, own: Region) -> str:
+    def _find_unseeded_bucket(self, own: Region) -> str:
         """Returns a bucket whose reads would still fail without the other regions, or an empty string."""
         view = self._parts.meta.view
         for row in view.buckets() if own.seeding else ():
@@ -150,7 +150,7 @@ class SeedKind:
         return federation
 
 
-def _sources(federation: Federation) -> list[Region]:
+def _pending_sources(federation: Federation) -> list[Region]:
     """Returns the regions that the new one still waits for."""
     peers = federation.peers() if federation.own.seeding else ()
     return [peer for peer in peers if not peer.seeding and peer.state is not RegionState.FENCED]

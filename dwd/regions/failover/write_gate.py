@@ -176,7 +176,7 @@ class WriteGate:
 
     async def _read_high_watermark(self, deadline: float) -> int:
         shares = {group: await shares_of(self._meta, group, deadline=deadline) for group in self._meta.shards()}
-        await self._meta.refresh_view(deadline=deadline)  # it then knows every bucket with a write
+        await self._meta.refresh_view(deadline=deadline)  # the view then has every bucket with a write
         mark = 0
         for row in self._meta.view.buckets():
             for group in self._meta.holders(row.name):

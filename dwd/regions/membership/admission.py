@@ -1,7 +1,7 @@
 """Identifies callers on the inter-region listener and decides what they may request.
 
-TLS has shown that some region's authority signed the caller's certificate. Any authority can write any name into one,
-so the caller counts as a node of the region whose authority it was, and only if the certificate names that cluster.
+TLS has shown that some region's CA signed the caller's certificate. Any CA can put any name in a certificate,
+so the caller counts as a node of the region whose CA signed it, and only if the certificate names that cluster.
 """
 
 from __future__ import annotations
