@@ -1,7 +1,7 @@
 """Compares one bucket's Merkle tree with another region's: the roots and branches, then leaves, then entries.
 
-Writes go on meanwhile. A version counts as missing only if its sender had recorded the acknowledgement before the
-receiver was read. So this region is read first, and read again for what it seems to lack itself.
+Writes continue meanwhile. A version counts as missing only if its sender had recorded the acknowledgment before the
+receiver was read. So this region is read first, and is read again to confirm the versions that it seems to lack.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Cause(StrEnum):
     """Why two regions differ in a slot."""
 
     DAMAGED = "damaged"
-    """Both hold the same write, with different ETags. Only writing it again helps."""
+    """Both regions hold the same write, with different ETags. Only rewriting the object repairs that."""
     MISSING = "missing"
     """One region lacks a write that it had acknowledged, and nothing is resending it."""
     REFUSED = "refused"
@@ -210,7 +210,10 @@ def _expected_entries(
 def _find_differences(
     sender: dict[Slot, Sighting], receiver: dict[Slot, Sighting], *, lacked_here: bool
 ) -> Iterator[Difference]:
-    """Yields what the receiver lacks. A tombstone with nothing to delete is no difference: it may be collected."""
+    """Yields the entries that the receiver lacks.
+
+    A tombstone with nothing to delete is not a difference, because the receiver may have garbage-collected it.
+    """
     for slot, entry in sender.items():
         received = receiver.get(slot)
         if entry.deleted and (received is None or received.deleted):

@@ -188,7 +188,7 @@ class DropCopiesKind:
 
 
 class LeftBuckets:
-    """Implements `Worker`, on the control group's leader. It starts the job for each bucket that needs one."""
+    """A `Worker` on the control leader that starts the drop job for each bucket that has left this region."""
 
     name = "geo.leave"
     idle_seconds = LOOK_SECONDS
@@ -228,7 +228,7 @@ def _includes(remote: Held, local: Sighting) -> bool:
 
 
 def _displaces(remote: Held, local: Sighting) -> bool:
-    """Returns whether the holder's write has won against this one without having seen it."""
+    """Returns whether the remote write won against the local write without having seen it."""
     unseen = (remote.dated, remote.dot) > local.rank and not covers(remote.vector, local.dot)
     return unseen and not remote.may_follow_deletion_of(local)
 

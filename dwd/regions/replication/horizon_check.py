@@ -77,7 +77,7 @@ class HorizonCheck:
         """Returns a rejection for each `new` version that must not be accepted. Recent versions need no remote call."""
         view, old_unix_ms = self._meta.view, self._clock.unix_ms() - DOUBT_MS
         old = (item for item in new if item.content is not None and stamp_ms(item.vouched) < old_unix_ms)
-        doubts = tuple(Doubt(slot=one.slot, vouched=one.vouched) for one in old)
+        doubts = tuple(Doubt(slot=version.slot, vouched=version.vouched) for version in old)
         if not doubts or (federation := view.federation()) is None:
             return {}
         request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=doubts)

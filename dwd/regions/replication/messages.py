@@ -83,7 +83,7 @@ class Acknowledgement:
     offset: int = 0
     reason: str = ""
     accepts_early: bool = False
-    """Every node of the region knows `OfferPiece.early`."""
+    """Whether every node of the region supports `OfferPiece.early`."""
 
 
 TAKEN = Acknowledgement(reception=Reception.TAKEN)

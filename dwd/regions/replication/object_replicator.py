@@ -235,7 +235,7 @@ class ObjectReplicator:
         piece = await self._read(order.placed)
         if isinstance(piece, Acknowledgement):
             return piece
-        await previous.sent.wait()  # under a low limit, a block that overtook would wait there for minutes
+        await previous.sent.wait()  # under a low limit, an early block would wait at the receiver for minutes
         await self.throttle.admit(self.region.number, len(piece.data))
         own.sent.set()
         return WANTED if self.is_halted() else await self._send_piece(order, piece)

@@ -85,11 +85,12 @@ class Quorum:
         self._row, self._key, self._deadline = row, key, deadline
         self._peers_needed = (len(peers) + 1) // 2
         self._floor = 0
-        """This region has everything that a majority has, starting at this version."""
+        """The version from which this region has everything that a majority has."""
         self._last_pages: dict[str, dict[Slot, SharedEntry]] = {}
         """The last page of each region that has answered."""
 
     async def learn(self, version: int) -> None:
+        """Fetches the key's versions that a majority of regions has and this region lacks."""
         if not self._peers_needed:
             return
         floor = (await self._read_local_state(version)).floor
@@ -102,6 +103,7 @@ class Quorum:
                 return
 
     async def spread(self, version: int, *, written: bool) -> None:
+        """Replicates the key's versions to a majority of regions."""
         if not self._peers_needed:
             return
         if not written and (await self._read_local_state(version)).floor < self._floor:

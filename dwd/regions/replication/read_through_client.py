@@ -85,7 +85,10 @@ class _KnownBlocks:
 
 @frozen
 class RemoteVersion:
-    """Implements `RemoteSource` and `KnowsBlocks`. Each block has its own deadline; `deadline` is for the rest."""
+    """A version that is read from another region. It implements `RemoteSource` and `KnowsBlocks`.
+
+    Each block request has its own deadline. `deadline` applies to all other requests.
+    """
 
     context: Context
     links: Links
@@ -138,6 +141,7 @@ class RemoteVersion:
         return self.blocks.ends.get(position)
 
     async def bring(self) -> None:
+        """Asks the source region to replicate the version here, and waits until it is stored."""
         request = AskToCarry(bucket=self.version.bucket, identity=self.version.identity, slot=self.version.slot)
         await until_taken(partial(self.links.ask, self.lender, request, deadline=self.deadline))
 

@@ -36,7 +36,7 @@ class _PinnedVersion:
         self.row, self.blocks, self.created = row, answer.blocks, context.clock.monotonic()
         self.is_replaced = False
         self.readers: dict[RegionId, BucketRow] = {}
-        """The regions that were allowed to read it, each with the bucket as it was then."""
+        """The regions that were allowed to read the version, each with the bucket's row at that time."""
         self.pin = Pin(context.pins, row.bucket, answer.blocks)
         if answer.more:
             offset = answer.blocks[-1].end
@@ -106,7 +106,7 @@ class ReadThroughPins:
             self._release(oldest)
 
     async def find_block(self, name: Hashable, offset: int, deadline: float) -> PlacedBlock | None:
-        """Returns the block with this byte of a version that was replaced, or None if that is not pinned here."""
+        """Returns the block at `offset` of a replaced version, or None if the version is not pinned here."""
         if (version := self._versions.get(name)) is None or offset >= version.row.size:
             return None
         _ = self.renew(name)

@@ -145,7 +145,10 @@ class ReadThroughServer:
 
 
 def bucket_asked_for(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
-    """Returns the bucket if both regions store it, or this one seeds the caller. Raises otherwise, as for a witness."""
+    """Returns the bucket if both regions store it, or if this region seeds the caller.
+
+    Raises DwError otherwise, for example if the caller is a witness.
+    """
     row, federation = view.bucket(name), view.federation()
     if row is None or federation is None or not identity or view.shared_bucket(name) != identity:
         raise not_shared(name)

@@ -83,7 +83,7 @@ class Receiver:
         """
         if len(offer.versions) > OFFERED_MAX:
             raise InvalidArgument("geo.malformed", f"an offer can contain at most {OFFERED_MAX} versions")
-        row = self._bucket(sender, offer.bucket, offer.identity)
+        row = self._find_bucket(sender, offer.bucket, offer.identity)
         deadline = self._context.clock.monotonic() + SERVE_SECONDS
         if row is None:
             await self._require_absent(offer, deadline)
@@ -112,7 +112,7 @@ class Receiver:
 
     async def piece(self, sender: Region, offer: OfferPiece) -> Acknowledgement:
         """Stores and stages one block of a large version. Raises Unavailable if the bucket is missing."""
-        row = self._bucket(sender, offer.bucket, offer.identity)
+        row = self._find_bucket(sender, offer.bucket, offer.identity)
         if row is None:
             raise unknown_bucket(offer.bucket)
         deadline = self._context.clock.monotonic() + SERVE_SECONDS
@@ -162,7 +162,7 @@ class Receiver:
     async def _require_absent(self, offer: Offer, deadline: float) -> None:
         """Raises Unavailable unless the bucket was deleted here, or another bucket has its name.
 
-        A bucket that is only late needs its tombstones, since another node may merge the versions that they delete.
+        A bucket that has yet to arrive needs its tombstones, as another node may merge the versions that they delete.
         """
         view = self._meta.view
         is_known = view.has_heard_of_bucket(offer.bucket, offer.identity)
@@ -170,7 +170,7 @@ class Receiver:
         if not is_known or row != view.bucket(offer.bucket) or view.shared_bucket(offer.bucket) == offer.identity:
             raise unknown_bucket(offer.bucket)
 
-    def _bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
+    def _find_bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
         if sender.witness:
             raise PermissionDenied("federation.witness", "a witness cannot read or change objects")
         view = self._meta.view

@@ -76,6 +76,7 @@ class RemoteUsage:
         return {name: _subtract_local(local[name], reports) for name, reports in by_bucket.items()}
 
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
+        """Returns whether the region stores any objects or bytes of the bucket."""
         federation, soon = self._meta.view.federation(), min(deadline, self._clock.monotonic() + COUNT_SECONDS)
         ask = AskCensus(buckets=(bucket,), identities=(self._meta.view.shared_bucket(bucket),))
         is_local = federation is not None and federation.own.number == region.number

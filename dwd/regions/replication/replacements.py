@@ -28,10 +28,10 @@ from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Off
 
 
 async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float) -> bool:
-    """Returns whether this region has to wait for a replacement before it merges what is offered.
+    """Returns whether this region must wait for a replacement before it merges the offered version.
 
-    A replacement that lost here becomes a record once the sender has the winner. Raises Conflict if the sender
-    refuses the winner.
+    A replacement that lost a conflict here becomes a conflict record once the sender has the winning write. Raises
+    Conflict if the sender rejects that write.
     """
     replacement = one.register.replacement
     if replacement is None or one.without_replacement:
@@ -60,7 +60,7 @@ async def withhold(
     knows_all = decider == federation.own.number or settings.holds_all(federation.own)
     entries = await _find_replacement(meta, bucket, one, deadline)
     entries = [entry for entry in entries if knows_all or entry.register.dot == replacement.dot]
-    awaited = entries + await _find_unsent_successors(meta, bucket, one, region, deadline)
+    awaited = entries + await _find_unsent_overwrites(meta, bucket, one, region, deadline)
     for entry in sorted(awaited, key=lambda entry: entry.slot.name == NULL_VERSION):  # records come first
         query = GetDelivery(bucket=bucket, slot=entry.slot)
         delivery = await meta.read_key(bucket, entry.slot.key, query, deadline=deadline)
@@ -80,7 +80,7 @@ async def withhold(
     return one, failed(_missing_error(Conflict)) if is_lost and settings.holds(federation.own) and not forced else TAKEN
 
 
-async def _find_unsent_successors(
+async def _find_unsent_overwrites(
     meta: MetaClient, bucket: str, tombstone: Offered, region: RegionId, deadline: float
 ) -> list[SharedEntry]:
     """Returns the records of writes that took the replacement's place and then lost, if the region lacks them."""

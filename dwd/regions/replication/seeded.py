@@ -1,7 +1,7 @@
 """Detects when a newly added region has all of a bucket's existing objects. Until then, it reads through.
 
-This goes bucket by bucket. The job in `dwd.regions.failover.seed_job` waits for all of them before a new region takes
-clients.
+Each bucket is tracked separately. The job in `dwd.regions.failover.seed_job` waits for all buckets before a new region
+accepts clients.
 """
 
 from __future__ import annotations
@@ -43,7 +43,10 @@ class SeededAnswer:
 
 @frozen
 class AskSeeded(Ask[SeededAnswer]):
-    """Asks whether a region has sent a bucket's changes up to `mark`, from its first answer. 0 means all changes."""
+    """Asks whether a region has sent a bucket's changes up to `mark`.
+
+    `mark` comes from the region's first reply. 0 means all changes.
+    """
 
     bucket: str
     identity: int

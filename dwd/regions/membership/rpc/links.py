@@ -201,7 +201,7 @@ class GrpcLinks:
                         region, key, type(request).__name__, encoded, seconds=seconds, metadata=metadata
                     )
                 except DwError as error:
-                    if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, only some know a method
+                    if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, old nodes lack a method
                         refusal = error
                         continue
                     if not (error.retryable and error.code.startswith("rpc.")):

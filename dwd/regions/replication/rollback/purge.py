@@ -225,7 +225,7 @@ class Purge:
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
         if pact := self.meta.view.pact(self.row.name):
-            # Votes tell a founded holder of all deletions. Any other region fails here until it is finalized.
+            # An initialized replica learns all deletions from votes. Other regions fail here until they are finalized.
             if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._is_founded(pact):
                 await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
                 _PURGED.add(len(gone))
@@ -242,7 +242,9 @@ class Purge:
         old, row = entry.register, self.row
         dot = next_dot(old.newest, stamp_of(self.clock.unix_ms()), self.own.number)
         tombstone = overwrite(old, dot, deleted=True)
-        if entry.slot.name == NULL_VERSION:  # it has seen nothing, so that strategies take it for no client's deletion
+        if (
+            entry.slot.name == NULL_VERSION
+        ):  # `seen` is empty, so conflict strategies do not treat it as a client delete
             tombstone = replace(tombstone, ruling=Ruling(winner=old.dated, seen=(), origin=dot))
         command = MergeRemote(
             bucket=row.name,

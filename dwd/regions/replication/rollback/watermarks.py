@@ -89,7 +89,10 @@ class Watermark:
 
 @frozen
 class WatermarkAnswer:
-    """The highest watermark that the caller has reported. `behind`: the responder is catching up with the caller."""
+    """A reply in which `heard` is the highest watermark that the caller has reported.
+
+    `behind` is set if the responder is catching up with the caller.
+    """
 
     heard: Watermark
     behind: bool = False
@@ -105,7 +108,7 @@ class TellWatermark(Ask[WatermarkAnswer]):
 
 @frozen
 class Behind:
-    """This region has to catch up with a peer. Once it is `purged`, it holds nothing that the peer has deleted."""
+    """Records that this region must catch up with a peer. Once `purged`, it stores nothing that the peer deleted."""
 
     purged: bool = False
 
