@@ -162,7 +162,7 @@ class MetaClient:
         return await self._proposer.propose(group, Checkpoint(definition=DEFINITION), deadline=deadline)
 
     async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str = "") -> Receipt:
-        """Raises the group's active version by one, to this version. The migration history records `by`."""
+        """Increments the group's active version to `version`. The migration history records `by`."""
         return await self._proposer.propose(group, SetVersion(version=version, by=by), deadline=deadline)
 
     async def migrate(
@@ -176,7 +176,10 @@ class MetaClient:
         return self._databases.version(group)
 
     async def refresh_view(self, *, deadline: float) -> None:
-        """Waits until `view` has every acknowledged change. A `read` does not: a node that lags asks another."""
+        """Waits until `view` has every acknowledged change.
+
+        `read` does not ensure that, because a lagging node forwards the query to another node.
+        """
         await self._freshness.refresh(deadline)
 
     async def read(self, query: Query[A], *, deadline: float) -> A:

@@ -1,8 +1,8 @@
 """Converts between the dataclasses of dwd.meta.core and their protobuf messages, with one `Plan` per type.
 
-A dataclass and its message have the same name and the same field names. A plan is made at its first use and refuses a
-difference, and a test makes them all. NewTypes are plain on the wire, tuples are repeated fields, and
-`X | None` is an optional field.
+A dataclass and its message have the same name and the same field names. A plan is built on first use and rejects any
+mismatch. A test builds all plans. NewTypes are plain on the wire, tuples are repeated fields, and `X | None` is an
+optional field.
 """
 
 from __future__ import annotations

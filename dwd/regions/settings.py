@@ -6,7 +6,10 @@ from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import OneOf, Whole
 
 DEFAULT_ROWS = 10_000_000
-"""The lowest limit that a quota sets. Deleted keys add up over time, so a small quota would soon stop ordinary use."""
+"""The lowest deleted-key limit that a quota implies.
+
+Deleted keys accumulate over time, so a small quota would otherwise soon block ordinary use.
+"""
 
 
 class WhenCutOff(StrEnum):

@@ -83,7 +83,7 @@ async def _send_page(
     previous: asyncio.Event | None,
     own: asyncio.Event,
 ) -> None:
-    """Offers a page at once, but advances the cursor only after the previous page has. Then it sets `own`."""
+    """Offers a page immediately, advances the cursor once the previous page is recorded, and then sets `own`."""
     try:
         advance = await _offer_page(replicator, cursor, page)
     except DwError:

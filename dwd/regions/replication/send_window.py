@@ -1,4 +1,4 @@
-"""Limits the unacknowledged blocks on the way to one region, to a multiple of the link's bandwidth times its delay.
+"""Limits the unacknowledged blocks in flight to one region to a multiple of the bandwidth-delay product.
 
 The bandwidth is the highest recent rate of acknowledged bytes, and the delay is the shortest recent round trip. A queue
 raises neither, so a slow line, a bandwidth limit or a slow receiver keeps the window small.
@@ -28,9 +28,13 @@ from dwd.base.units import MIB
 BYTES_MIN = 2 * PACKED_BLOCK_BYTES_MAX
 BYTES_MAX = 128 * MIB
 REQUESTS_MAX = 96
-"""A node of the other region takes 256 calls from this one. The rest are left for small changes and revocations."""
+"""A remote node accepts 256 concurrent calls from this node. The rest are for small changes and revocations."""
 GAIN = 3
-"""A block may need two round trips to pass the windows of TCP and gRPC. Only a higher gain then grows quickly."""
+"""The window as a multiple of the bandwidth-delay product.
+
+A block may need two round trips to pass TCP and gRPC flow control, so the window grows quickly only with a gain above
+2.
+"""
 BLOCK_TIME_GAIN = 2
 """The window grows until its own queue makes a block take this many times longer."""
 SLOW_BLOCK_SECONDS = 10.0
@@ -42,7 +46,10 @@ STORAGE_SECONDS = 0.1
 RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
 """A worse sample replaces an estimate that is older than this."""
 DELAY_SECONDS_MAX = 2.0
-"""A longer round trip was spent in a queue. If that is the window's own, each sample would multiply the window."""
+"""The cap on round-trip samples. Longer times come from queuing.
+
+If the window itself causes that queue, each uncapped sample would multiply the window.
+"""
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -132,9 +139,10 @@ class SendWindow:
         self._rate, self._block_seconds, self._round_trip_expires = 0.0, 0.0, -math.inf
 
     def _record_block_time(self, seconds: float, bytes_in_flight: int) -> None:
-        """Corrects the estimate of a block's time in the smallest window, if this sample contradicts it.
+        """Corrects the estimated transfer time of a block at the minimum window size, if this sample contradicts it.
 
-        That time is `seconds` if connections limit the rate. If the line does, it shrinks with the window.
+        That time is `seconds` if the connections are the bottleneck. If the link is the bottleneck, the time shrinks
+        with the window.
         """
         seconds_if_line_is_full = seconds * BYTES_MIN / bytes_in_flight
         estimate = min(max(self._block_seconds, seconds_if_line_is_full), seconds, DELAY_SECONDS_MAX)

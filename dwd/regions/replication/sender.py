@@ -150,9 +150,10 @@ class Sender:
         )
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
-        """Sends a block for another node. Raises DwError, and then that node sends it.
+        """Sends a block for another node. Raises DwError, after which that node sends the block itself.
 
-        It never waits for memory: later blocks of the same version may hold it all, and wait for this one.
+        It never waits for memory, because later blocks of the same version may hold all of it while they wait for this
+        block.
         """
         view = self._meta.view
         row, federation = view.bucket(order.bucket), view.federation()
@@ -176,7 +177,7 @@ class Sender:
         led = {group: self._meta.position(group) for group in self._meta.shards() if self._meta.leads(group)}
         if not self._wanted_stale and led == self._idle_state[0] and self._clock.monotonic() < self._idle_state[1]:
             return Progress.IDLE
-        # Before the shards are read: a turn that ends later would begin again from the cursor that it has just moved.
+        # Do this before reading the shards, or a turn that ends meanwhile would restart from its old cursor.
         self._running = {route: task for route, task in self._running.items() if not task.done()}
         self._shares = {group: await self._read(group) for group in led}
         await self._read_control()

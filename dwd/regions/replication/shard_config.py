@@ -43,7 +43,7 @@ def readable_replication(view: ControlView, bucket: str) -> Replication | None:
 
 
 def held_only_by(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
-    """Returns the buckets of the region that none of the others is known to hold in full."""
+    """Returns the region's buckets that no region in `but_not` is known to store in full."""
     settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
     return [
         name
@@ -65,7 +65,7 @@ def drop_job(view: ControlView, bucket: str) -> JobRow | None:
 
 
 def wanted_share(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
-    """Returns the bucket's desired replication, from the control group. One without an identity has no peers."""
+    """Returns the bucket's desired replication, from the control group. A bucket without an identity has no peers."""
     identity, settings = view.shared_bucket(row.name), view.replication(row.name)
     peers = settings.peers(federation) if identity else ()
     others_seed = federation.own.name not in settings.sources or any(

@@ -31,7 +31,7 @@ class StagingOrder:
         self._meta, self._clock = meta, clock
         self._wakeups: WeakValueDictionary[tuple[GetArrived, int], asyncio.Event] = WeakValueDictionary()
         self._waiting: dict[GetArrived, list[int]] = {}
-        """The offsets of the blocks that wait, by version. Only the first of each reads the shard."""
+        """The offsets of the waiting blocks, by version. Only a version's first waiting block polls the shard."""
 
     async def await_turn(self, offer: OfferPiece) -> bool:
         """Waits for the earlier blocks. Returns True when this one is next, or False if it is already staged.

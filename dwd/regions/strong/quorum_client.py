@@ -36,7 +36,7 @@ class QuorumClient:
         """The last RECOUNT marker read, by the epoch of each strong config whose initial data is here."""
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
         self._answered_at: dict[int, float] = {}
-        """When each region was last among those that answered first."""
+        """The last time at which each region was among the first to answer."""
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         """Registers the handler for a request type, for both remote and local requests."""

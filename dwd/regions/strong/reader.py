@@ -40,6 +40,7 @@ class StrongReader:
         self._meta, self._quorums, self._proposer, self._payloads = meta, quorums, proposer, payloads
 
     async def settle(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> None:
+        """Applies the key's chosen value locally, so that a local read is linearizable."""
         if await self._has_not_begun(pact):
             return
         chosen = await self._proposer.current(pact, key, ballot_min=ballot_min, deadline=deadline)
@@ -47,6 +48,7 @@ class StrongReader:
             await self._payloads.show(pact, chosen, deadline=deadline)
 
     async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
+        """Applies the chosen values of a key range locally. Returns an error for each key whose data is unreachable."""
         unavailable: dict[str, Unavailable] = {}
 
         async def settle(key: str) -> None:
@@ -62,7 +64,7 @@ class StrongReader:
         query = replace(self._query(pact, after), prefix=prefix)
         while True:
             pages = await self._quorums.majority(pact, AskNews(query=query), deadline=deadline)
-            # Only this region knows what it showed once and has lost since.
+            # Only this region knows which values it once applied and has since lost.
             pages.append(await self._quorums.ask(AskNews(query=query), self._quorums.federation().own))
             changes = first_page(change for page in pages for change in page.news)
             keys = [change.key for change in await self._find_unapplied(pact, changes, deadline)]

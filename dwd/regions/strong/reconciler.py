@@ -70,7 +70,7 @@ class StrongReconciler:
                 if pact.state is not PactState.ACTIVE:
                     chores.append(partial(self._advance, pact))
                 if pact.state is not PactState.OPENING:
-                    chores += [partial(self._found, pact), partial(self._count, pact)]
+                    chores += [partial(self._verify_initial_data, pact), partial(self._count, pact)]
                     chores += [
                         partial(self._catch_up, pact, voter) for voter in bucket_config.voters(federation.charter, pact)
                     ]
@@ -79,7 +79,7 @@ class StrongReconciler:
     async def _advance(self, pact: Pact, deadline: float) -> bool:
         return not await self._switch.advance(pact, deadline=deadline)
 
-    async def _found(self, pact: Pact, deadline: float) -> bool:
+    async def _verify_initial_data(self, pact: Pact, deadline: float) -> bool:
         await self._switch.found(pact, deadline=deadline)
         return False
 

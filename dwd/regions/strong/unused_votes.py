@@ -1,6 +1,6 @@
 """Counts and bounds the rows that voters keep for keys without an object.
 
-A quota bounds them too, or a user could fill the voters' disks without ever exceeding it.
+Quotas also limit these rows. Otherwise a user could fill the voters' disks without exceeding a quota.
 
 Hazard: the count follows the writes, so a bucket exceeds its limit by what is deleted during one pass.
 """

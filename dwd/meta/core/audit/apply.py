@@ -1,7 +1,7 @@
 """Applies the commands of the `audit` group.
 
 Invariants:
-* a chunk lies in one span, and a span under one root, so trimming cuts neither;
+* each chunk is in one span (a search index unit), and each span is under one Merkle root, so trimming splits neither;
 * the records under one root were all appended in the same hour.
 """
 

@@ -20,8 +20,10 @@ Until that record exists, the audit group accepts no members or records.
 
 @frozen
 class AppendActs:
-    """Appends encoded audit events. A stream sends one batch at a time, with increasing numbers. A repeated batch
-    changes nothing, and its receipt has `existed` set. Refused: InvalidArgument audit.malformed.
+    """Appends encoded audit events. Fails with InvalidArgument audit.malformed.
+
+    A stream sends one batch at a time, with increasing numbers. A repeated batch changes nothing, and its receipt has
+    `existed` set.
     """
 
     node: NodeId
@@ -48,8 +50,9 @@ class SignRoot:
 
 @frozen
 class TrimTrail:
-    """Deletes some of the records up to the end of a signed root. The receipt says whether there are `more`.
-    Refused: InvalidArgument audit.no_such_root.
+    """Deletes a batch of the records up to the end of a signed root. The receipt has `more` set if any remain.
+
+    Fails with InvalidArgument audit.no_such_root.
     """
 
     root: int

@@ -19,7 +19,10 @@ def drafted(charter: FederationConfig, bucket: str, identity: int, settings: Rep
 
 
 def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: Replication) -> FederationConfig:
-    """Adds the bucket's config to the federation's. Raises InvalidArgument; Unavailable while one is closing."""
+    """Adds the bucket's strong config to the federation config.
+
+    Raises InvalidArgument, or Unavailable while the bucket's previous config is closing.
+    """
     if known := charter.pact_of(bucket, identity):
         if known.state is PactState.CLOSING:
             raise changing(bucket)
@@ -40,7 +43,7 @@ def opened(charter: FederationConfig, *, bucket: str, identity: int, settings: R
 
 
 def closed(charter: FederationConfig, *, bucket: str, identity: int) -> FederationConfig:
-    """Marks the bucket's config as closing. One that never took a write ends at once."""
+    """Marks the bucket's config as closing. A config that is still opening has no writes, and is removed at once."""
     pact = charter.pact_of(bucket, identity)
     if pact is None:
         return charter

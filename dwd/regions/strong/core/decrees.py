@@ -38,7 +38,7 @@ class Motion:
 
 
 def next_ballot(highest: int, lot: int, lost: int) -> int:
-    """Returns a ballot above `highest`, skipping one more round for each one `lost`. `lot` is a random tiebreaker."""
+    """Returns a ballot above `highest`, skipping one extra round per `lost` round. `lot` is a random tiebreaker."""
     return ((highest >> BALLOT_RANDOM_BITS) + 1 + lost) << BALLOT_RANDOM_BITS | lot
 
 
