@@ -3,13 +3,13 @@
 A deletion begins in the control group, seals every shard that may hold the bucket's keys, verifies emptiness, and
 finishes.
 
-Every step can be repeated, so a deletion that broke off half-way is completed, or undone, by the next one. Each
+Every step can be repeated, so a deletion that was interrupted is completed, or undone, by the next one. Each
 deletion has its own epoch, so steps of an older one that come late change nothing. A bucket that plainly holds objects
 is refused before anything is closed.
 
-Other packages take part through hooks, whoever deletes: a client, the worker, or another region.
+Other packages take part through hooks, whether a client, the worker or another region deletes the bucket.
 * `checks` run early too, but decide once the bucket is DELETING. So work that first registers in the control group, and
-  then waits while its bucket is DELETING, is either seen by them or finds the deletion over.
+  then waits while its bucket is DELETING, is either seen by the checks or finds that the deletion has ended.
 * `finalizers` run once the bucket is sealed and empty. An error of either kind of hook undoes the deletion.
 """
 
@@ -186,7 +186,7 @@ async def _abort_uploads(steps: Steps, group: GroupId, name: str, epoch: int, de
         page = await steps.read_group(group, ListUploads(bucket=name), deadline=deadline)
         if (
             page.uploads and await _read_deleting_bucket(steps, name, epoch, deadline) is None
-        ):  # they may be of a later bucket
+        ):  # the uploads may belong to a new bucket of the same name
             return
         for row in page.uploads:
             command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)

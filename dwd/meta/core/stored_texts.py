@@ -1,4 +1,4 @@
-"""Rewords the texts that replicas store while they apply a command, at the moment when they are shown.
+"""Rewords stored error messages and events for display.
 
 Refusals are stored in session results, and events in their table. Both are part of the state hash, so replicas of two
 releases must write the same bytes. Their wording is therefore improved here, never where they are raised.

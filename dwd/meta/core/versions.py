@@ -142,7 +142,7 @@ class Versions:
         return tuple(migration for migration in self.migrations if migration.version == version)
 
     def checksum(self, version: int) -> str:
-        """Returns one checksum for all migrations of the version. It is empty for a version from before them."""
+        """Returns one checksum of all the version's migrations, or "" if the version predates migrations."""
         if version <= AUTOMATIC:
             return ""
         return checksum_of(*(migration.description.checksum for migration in self.migrations_of(version)))

@@ -20,7 +20,7 @@ from dwd.runtime.observability.metrics import Audience, gauge
 
 ROOMY_SECONDS, TIGHT_SECONDS = 2.0, 0.25
 TIGHT_BYTES = 512 * MIB
-"""With less space above the reserve, clients could use it up between two of the slower measurements."""
+"""Below this much available space, the disk is measured more often, or clients could fill it unnoticed."""
 
 AVAILABLE = gauge(
     "dwd.node.disk.available", "Space on the metadata disk that new objects can use", "By", needed_by=Audience.ON_CALL
@@ -63,7 +63,7 @@ class DiskMonitor:
         return lambda: self._watchers.remove(callback)
 
     async def refresh(self, *, starting: bool = False) -> None:
-        """Measures once. Raises DwError."""
+        """Measures the disk once and notifies the watchers. Raises DwError."""
         self.free, self.total = await asyncio.to_thread(self._adjust_and_measure, starting=starting)
         if not self.total:
             return
@@ -74,7 +74,7 @@ class DiskMonitor:
             callback()
 
     async def run(self) -> None:
-        """Measures until it is cancelled."""
+        """Measures the disk periodically until canceled."""
         stops = (
             AVAILABLE.watch(lambda: [(self.available, {})] if self.total else []),
             CAPACITY.watch(lambda: [(self.total, {})] if self.total else []),

@@ -40,7 +40,7 @@ _PARTS = (Part.RECORDS, Part.TOPOLOGY)
 
 @frozen
 class DiskShortage:
-    """The record of a node with shards that is low on space. Its `full_shards` lack a quorum of voters with space."""
+    """Reports that a node hosting shards is low on space. Its `full_shards` lack a quorum of voters with space."""
 
     is_full: bool = False
     full_shards: tuple[int, ...] = ()

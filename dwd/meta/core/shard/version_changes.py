@@ -36,7 +36,7 @@ def apply(shard: Shard, command: VersionCommand, at: At) -> Receipt:
         case LockVersion():
             return _lock_version(shard, command, at)
         case DescribeObject():
-            return _describe_object(shard, command, at)
+            return _replace_headers(shard, command, at)
         case _:
             assert_never(command)
 
@@ -78,7 +78,7 @@ def _delete_listed(shard: Shard, command: DeleteVersions, target: NamedVersion, 
 def _delete_version(shard: Shard, command: DeleteVersion, at: At) -> Receipt:
     key = command.key.encode()
     version = versions.find(shard.tx, command.bucket, key, command.version)
-    if version is None:  # a restore may still be about to bring it
+    if version is None:  # a restore may still be about to write this version
         shard.trackers.touch(command.bucket, key, command.version, deleted=True)
         return Receipt(index=at.index, stamp=at.stamp, count=command.version)
     if command.expected_stamp not in {0, version.stamp}:
@@ -113,7 +113,7 @@ def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=version.name)
 
 
-def _describe_object(shard: Shard, command: DescribeObject, at: At) -> Receipt:
+def _replace_headers(shard: Shard, command: DescribeObject, at: At) -> Receipt:
     key = command.key.encode()
     check_facts(size=0, etag="", headers=command.headers, checksum="")
     version = versions.find(shard.tx, command.bucket, key, command.version)

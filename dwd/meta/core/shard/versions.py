@@ -1,9 +1,9 @@
 """Stores the object versions of versioned buckets. Requires shard version 5.
 
     versions   every version of a key, newest first, delete markers among them
-    objects    the latest version of each key once more, unless it is a marker: listings and plain reads look no further
+    objects    a copy of each key's latest version, unless it is a marker; listings and plain reads use only this table
     displaced  writes that lost against those of another region, in rows like those of `versions`; from version 12 on
-    drafts     writes into strong buckets that wait for their outcome, in such rows too
+    drafts     uncommitted writes to strongly consistent buckets, with the same columns
 
 A bucket that was never versioned has rows only in `objects`. The first change of a key after versioning is enabled
 preserves the existing object as the "null" version (`keep_current`).
@@ -213,7 +213,7 @@ def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
 
 
 def has_older(reader: Reader, bucket: str, key: bytes, found: Version) -> bool:
-    """Returns whether the key has a version from before this one."""
+    """Returns whether the key has a version older than `found`."""
     return reader.row(f"SELECT 1 {_OF_KEY} AND stamp < ? LIMIT 1", (bucket, key, found.stamp)) is not None
 
 
