@@ -110,7 +110,7 @@ class Freshness:
         self.require()
 
     async def refresh(self, deadline: float) -> None:
-        """Waits until the copy has all that is committed now. Raises Unavailable meta.control_stale."""
+        """Waits until the replica has applied everything committed so far. Raises Unavailable meta.control_stale."""
         began = self._clock.monotonic()
         while True:
             now = self._clock.monotonic()
@@ -134,7 +134,7 @@ class Freshness:
         return age is not None and age <= FRESHNESS_SECONDS and self._host.serves(CONTROL_GROUP)
 
     def is_starved(self, loop_lag_seconds: Callable[[], float]) -> bool:
-        """Returns whether confirmations fall behind while the event loop is late."""
+        """Returns whether confirmations are overdue while the event loop is lagging."""
         return (self.age_seconds() or 0) > STARVED_AGE_SECONDS and loop_lag_seconds() >= STARVED_LAG_SECONDS
 
     def _has_usable_leader(self) -> bool:

@@ -20,7 +20,7 @@ class IdleGroups:
         self._known: dict[GroupId, tuple[LogIndex, float]] = {}
 
     def keep(self, groups: Iterable[GroupId]) -> None:
-        """Forgets all other groups, because this node misses their changes while another node leads them."""
+        """Forgets every group not in `groups`, because this node misses changes to groups that it does not lead."""
         retained = set(groups)
         self._known = {group: known for group, known in self._known.items() if group in retained}
 

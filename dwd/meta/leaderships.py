@@ -32,7 +32,7 @@ class LeadingHost(Protocol):
 
 
 class Leaderships(Protocol):
-    """Queries and transfers the leaderships of any node, including this one. Methods raise RPC errors."""
+    """Queries (`tell`) and transfers the leaderships of any node, including this one. Methods raise RPC errors."""
 
     async def tell(self, node: NodeId, *, seconds: float) -> Leading: ...
 

@@ -72,7 +72,7 @@ class Proposer:
     ) -> None:
         """`known_to` returns the highest version that every member of a group supports.
 
-        `admit` may refuse a command, and `check` its envelope.
+        `admit` may raise to refuse a command, and `check` may raise to refuse its envelope.
         """
         self._check = check
         self._admit = admit
@@ -206,7 +206,7 @@ class Proposer:
 
 
 def require_conclusive(outcome: Outcome, *, ambiguous: bool) -> Outcome:
-    """Raises OutcomeUnknown for a refusal that says nothing about an earlier attempt, which may have taken effect."""
+    """Raises OutcomeUnknown if the refusal leaves open whether an earlier attempt was applied."""
     if ambiguous and isinstance(outcome, DwError) and (isinstance(outcome, WrongShard) or outcome.code == EXPIRED):
         raise OutcomeUnknown(
             "meta.outcome_unknown", "the session or the shard was closed while the command was in flight"

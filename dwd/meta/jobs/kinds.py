@@ -103,7 +103,7 @@ class RunningJob(Protocol):
 
 @runtime_checkable
 class Queued(Protocol):
-    """A kind that has to act before the start of its job is acknowledged."""
+    """A job kind that must do some work before the request that starts the job is acknowledged."""
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Runs once the job is created. It may fail or time out, so the first step must repeat its work."""

@@ -164,7 +164,7 @@ class LeasedJob:
         self._result = result[:RESULT_CHARACTERS_MAX]
 
     def record_failure(self, error: DwError) -> None:
-        """Counts a failed attempt, and makes it the blocker."""
+        """Records a failed attempt, and shows its error as the reason why the job is waiting."""
         self.retries.record(error, self.progress, self._clock.monotonic())
         self._blocker = self.retries.blocker
 

@@ -141,7 +141,7 @@ class JobRunner:
         return tuple(self._running)
 
     def watched(self) -> contextlib.ExitStack:
-        """Reports the gauges of the jobs that run here, until the result is closed."""
+        """Registers the gauges of the jobs on this node. Closing the returned stack unregisters them."""
 
         def progress() -> metrics.Reading:
             shares = [(job, job.share_done) for job in self._running.values()]
@@ -363,8 +363,9 @@ class JobRunner:
         )
 
     async def _retry(self, job: LeasedJob, act: Callable[[], Awaitable[None]], *, may_give_up: bool = True) -> None:
-        """Repeats `act` after a retryable error, which shows as the blocker. Raises other errors, LeaseLost, and
-        job.no_progress once the time for retries is spent.
+        """Retries `act` after each retryable error, and reports the error as the reason why the job is waiting.
+
+        Raises non-retryable errors, LeaseLost, or job.no_progress once the retry time is used up.
         """
         failures, before = 0, job.progress
         while True:

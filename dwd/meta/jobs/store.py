@@ -65,9 +65,10 @@ class JobStore:
         deadline: float,
         fence: Fence | None = None,
     ) -> tuple[JobId, bool]:
-        """Starts a job, and returns its id and whether it was already live. `agreed` is the hash of the plan that was
-        shown, or empty to accept any plan. A job that starts another passes its `fence`.
-        Raises Conflict job.plan_changed.
+        """Starts a job, and returns its ID and whether it was already active. Raises Conflict job.plan_changed.
+
+        `agreed` is the hash of the plan that the user saw, or empty to accept any plan. A job that starts another job
+        passes its own `fence`.
         """
         began, arguments = self._clock.monotonic(), self._encode_arguments(kind, arguments)
         plan, current_hash = await self.plan(kind, arguments, force=force)
@@ -98,13 +99,13 @@ class JobStore:
         return row
 
     def _encode_arguments(self, kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
-        """Returns the arguments as the job's row holds them."""
+        """Converts the arguments to the form stored in the job's row."""
         return _redact_reason(with_plain_values(kind, arguments, self._clock.unix_ms()))
 
     async def page(
         self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float
     ) -> JobsAnswer:
-        """Returns a page of jobs, newest first."""
+        """Returns a page of jobs, newest first. `over` includes the jobs that have ended."""
         return await self._meta.read(ListJobs(over=over, kind=kind, before=before, limit=limit), deadline=deadline)
 
     def live(self) -> tuple[JobRow, ...]:

@@ -1,6 +1,6 @@
 """Distinguishes outages, which a job waits out, from failures of one item, which it retries for a limited time.
 
-The time spent is stored at the end of the job's blocker. So the next runner continues the count, time without a runner
+The time spent is stored at the end of the job's `blocker` text. So the next runner resumes it, time without a runner
 does not count, and pausing the job resets it.
 """
 
@@ -29,10 +29,10 @@ _OUTAGE_CODES = (
 """Prefixes of the codes that concern a whole service, or a lock that another job holds."""
 _TRANSITION_KINDS = ("shard.", "upgrade.", "authority.", "failover.", "region.fail", "region.fence", "region.drain")
 PAUSED_KINDS = frozenset({"class.dispose"})
-"""These are paused instead of failed: a new disposal could not certify what the old one has deleted."""
+"""Job kinds that pause instead of failing, because a new disposal could not certify what the old one deleted."""
 _SPENT = re.compile(r"(.*); retrying for (\d{1,9}) min")
 _MESSAGE_CHARACTERS_MAX = TEXT_CHARACTERS_MAX - 200
-"""Leaves room for the time, and for the hint of the final error."""
+"""Leaves room to append the retry time or the final error's hint to the message."""
 
 Position = tuple[int, int, bytes]
 """A job's step, amount done and cursor."""
@@ -49,7 +49,7 @@ def is_transition(kind: str) -> bool:
 
 
 def is_retrying(blocker: str) -> bool:
-    """Returns whether the blocker reports a failed attempt."""
+    """Returns whether a job's `blocker`, the text that says why it is waiting, reports a failed attempt."""
     return blocker.endswith("; retrying") or _SPENT.fullmatch(blocker) is not None
 
 
