@@ -39,7 +39,7 @@ class RecordBackend(Protocol):
 
 
 class RecordCopy(Protocol):
-    """This node's copy of the records. `ControlView` is one."""
+    """Reads records from the local replica. `ControlView` implements it."""
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]: ...
 

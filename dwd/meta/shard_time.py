@@ -1,4 +1,4 @@
-"""Reads the time by which shards refuse old blocks. Unlike a machine's clock it never goes back."""
+"""Reads the shards' log time, which they use to refuse old blocks. Unlike a wall clock, it never goes back."""
 
 from __future__ import annotations
 
@@ -10,11 +10,14 @@ from dwd.meta.core.shard.commands import TrimTombstones
 from dwd.runtime.concurrency import map_concurrent
 
 PROVEN_SHARE = 0.75
-"""So much of the orphan grace must pass in a shard. It refuses blocks after half; the rest is for writers' clocks."""
+"""The fraction of the grace period for orphaned blocks that must elapse in a shard's log time.
+
+A shard refuses blocks after half of the period. The remainder allows for writers' clock skew.
+"""
 _NO_CHANGE = TrimTombstones(before=Stamp(0), limit=1)
 
 
 async def read_shard_times(meta: MetaClient, groups: Iterable[GroupId], *, deadline: float) -> list[int]:
-    """Commits an entry in each shard, and returns their Unix milliseconds. No later entry there has an earlier time."""
+    """Commits an entry in each shard and returns the entries' times in Unix ms. Later entries are never older."""
     receipts = await map_concurrent(groups, lambda group: meta.shard(group, _NO_CHANGE, deadline=deadline))
     return [stamp_ms(receipt.stamp) for receipt in receipts]

@@ -52,7 +52,7 @@ class StateChecker:
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._rot: dict[GroupId, tuple[ReplicaId, str]] = {}
+        self._corruption: dict[GroupId, tuple[ReplicaId, str]] = {}
         self._suspicions: set[GroupId] = set()
         self.to_rescan: set[GroupId] = set()
         """The groups whose state must be scanned again, for example after a quarantine."""
@@ -73,7 +73,7 @@ class StateChecker:
         """Quarantines the replica, which clears its scan result. Raises NotFound, or whatever `Host` raises."""
         self._require_replica(group, replica)
         await self._host.quarantine(group, reason[:REASON_CHARACTERS_MAX])
-        if self._rot.pop(group, None) is None:
+        if self._corruption.pop(group, None) is None:
             self._notify_corruption(group, reason[:REASON_CHARACTERS_MAX])
         self.to_rescan.add(group)  # the quarantine may end before the next check
         changes.notify()
@@ -95,19 +95,19 @@ class StateChecker:
         return suspected
 
     def scanned(self, group: GroupId, found: str | None) -> None:
-        """Records the result of a completed scan of the local replica."""
+        """Records a completed scan of the local replica. `found` describes the corruption, or is None."""
         try:
             replica = self._host.status(group).replica
         except NotFound:
             return
         if found is None:
-            self._rot.pop(group, None)
+            self._corruption.pop(group, None)
             return
         ROT.add(1, group=group)
         if self.rot_of(group) is None:
             _log.error("scan found corrupt metadata rows", group=group, replica=replica, found=found)
             self._notify_corruption(group, found)
-        self._rot[group] = (replica, found)
+        self._corruption[group] = (replica, found)
         changes.notify()
 
     def _notify_corruption(self, group: GroupId, why: str) -> None:
@@ -116,7 +116,7 @@ class StateChecker:
 
     def rot_of(self, group: GroupId) -> str | None:
         """Returns the corruption that the last scan found in the current local replica."""
-        finding = self._rot.get(group)
+        finding = self._corruption.get(group)
         if finding is None:
             return None
         try:
@@ -124,7 +124,7 @@ class StateChecker:
         except DwError:
             local_replica = ReplicaId(0)
         if local_replica != finding[0]:
-            del self._rot[group]
+            del self._corruption[group]
             return None
         return finding[1]
 

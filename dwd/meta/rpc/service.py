@@ -83,6 +83,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
             )
 
     async def Testify(self, request: meta_pb2.TestifyRequest, context: Any) -> meta_pb2.TestifyReply:
+        """Reports the local replica's state hash at a checkpoint, and any known corruption."""
         _require_node(context)
         report = await self._checker.report_state(
             GroupId(request.group), ReplicaId(request.replica), LogIndex(request.index)

@@ -28,7 +28,7 @@ class Checkpointer:
     def run(self, *, truncate: bool = False) -> bool:
         """Checkpoints the WAL, and returns whether all commits are now durable in the database file.
 
-        A long read prevents that.
+        A long-running read can prevent a complete checkpoint.
 
         Raises NoSpace, Busy, Corrupt or StorageFailed.
         """
@@ -49,7 +49,7 @@ class Checkpointer:
         return True
 
     def limit_wal(self) -> None:
-        """Empties the WAL if it has outgrown its limit. After a blocked attempt, it may grow by as much again."""
+        """Truncates the WAL if it exceeds its limit. If blocked, retries once the WAL has grown by that limit again."""
         if (self._wal_pages - self._pages_at_last_attempt) * PAGE_BYTES > self._wal_bytes_max():
             self._pages_at_last_attempt = self._wal_pages
             with suppress(NoSpace, Busy):

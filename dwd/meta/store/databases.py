@@ -125,7 +125,7 @@ class Databases:
         return machine
 
     def stopped_unix_ms(self) -> int:
-        """Returns the time of the newest applied entry from before this process, or 0."""
+        """Returns the time of the newest applied entry that predates this process's start, or 0."""
         with self._lock:
             return max((machine.stopped_unix_ms for machine in self._machines.values()), default=0)
 
@@ -161,7 +161,7 @@ class Databases:
         self._wal_bytes_max = max(MIB, free_bytes // 4 // min(len(self._machines) or 1, READERS_MAX))
 
     def vacuum(self, group: GroupId, *, urgent: bool, spare_bytes: int) -> VacuumResult:
-        """Takes a step of `dwd.meta.store.vacuum`. Call it on the group's work queue (`Host.examine`)."""
+        """Runs one vacuum step. Call it on the group's work queue (`Host.examine`)."""
         if isinstance(machine := self._machine(group), DelegatingMachine):
             return machine.vacuum(urgent=urgent, spare_bytes=spare_bytes)
         return vacuum(machine, urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
