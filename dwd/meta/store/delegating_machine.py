@@ -63,7 +63,7 @@ class DelegatingMachine(SqliteMachine):
             if (outcomes := self._apply_in_process(entries)) is not None:
                 return outcomes
             self._has_lost_reply = True
-        self._take_back()
+        self._reclaim_database()
         lost = sum(entry.index <= self._position.index for entry in entries) if self._has_lost_reply else 0
         self._has_lost_reply = lost > 0
         results = super().apply(entries[lost:]) if entries[lost:] else ()
@@ -91,7 +91,7 @@ class DelegatingMachine(SqliteMachine):
         return super().scan(rows_max) if reply is None else from_json(Scan, reply[0])
 
     def vacuum(self, *, urgent: bool, spare_bytes: int) -> VacuumResult:
-        """Takes a step of `dwd.meta.store.vacuum`."""
+        """Runs one vacuum step, in the shard process if possible."""
         if self._has_lost_reply:
             return VacuumResult(is_postponed=True)
         if self.quarantined() is None:
@@ -117,7 +117,7 @@ class DelegatingMachine(SqliteMachine):
 
     @property
     def _open(self) -> _Open:
-        self._take_back()
+        self._reclaim_database()
         return super()._open
 
     def _apply_in_process(self, entries: Sequence[Entry]) -> list[bytes] | None:
@@ -149,8 +149,8 @@ class DelegatingMachine(SqliteMachine):
             self._forget_process()
             raise
 
-    def _take_back(self) -> None:
-        """Makes this process the writer. It can be tried again after Busy or NoSpace."""
+    def _reclaim_database(self) -> None:
+        """Makes this process the database's writer again. The call can be retried after Busy or NoSpace."""
         if not self._is_stale:
             return
         self._end_delegation()

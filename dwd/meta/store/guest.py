@@ -2,7 +2,7 @@
 
 Invariants:
 * a guest opens databases read-only, so it never makes a checkpoint or removes a write-ahead log;
-* once the daemon has named a database by its number, no earlier one of that group is opened or kept.
+* once the daemon has reported a group's generation number, no older generation is opened or kept open.
 """
 
 from __future__ import annotations

@@ -97,9 +97,10 @@ class SqliteMachine:
         started_unix_ms: int = 0,
         wal_bytes_max: Callable[[], float] = lambda: math.inf,
     ) -> None:
-        """Opens the database, or creates it at the oldest version. An empty `vfs` selects SQLite's default VFS.
-        The pages of a database that was `just_made` are not checked. `started_unix_ms` is 0 if this process has
-        written to it. Raises Corrupt, VersionRefused, StorageFailed.
+        """Opens the database, or creates it at the oldest version. Raises Corrupt, VersionRefused or StorageFailed.
+
+        An empty `vfs` selects SQLite's default. `just_made` skips the page check. `started_unix_ms` is this process's
+        start time, or 0 if this process has already written to the database.
         """
         self._cluster = cluster
         self._group = group
@@ -134,7 +135,7 @@ class SqliteMachine:
                 connection.close()
                 raise
         self.stopped_unix_ms = stamp_ms(self._position.stamp) if started_unix_ms else 0
-        """The time of the last entry from before this process. It rises while the log is replayed."""
+        """The time of the last entry that predates this process's start. It rises while the log is replayed."""
 
     @property
     def live(self) -> Live:

@@ -21,7 +21,7 @@ from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListUploads, Li
 _KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
 _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
 _STRIDE = 0x9E3779B9
-"""LOTS divided by the golden ratio. Its multiples spread evenly, and no periodic load falls in step with them."""
+"""LOTS divided by the golden ratio. Its multiples spread evenly, so sampling never aligns with a periodic load."""
 
 
 class Meter:

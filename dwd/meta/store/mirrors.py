@@ -28,7 +28,7 @@ PAGES_A_STEP = 256
 
 
 class Mirrors:
-    """The copies of one group's database, one for each child. None outlives the writer's connection."""
+    """Copies of a shard's database, one per child shard. They are discarded when the writer's connection closes."""
 
     def __init__(self, directory: Path, files: Files, vfs: str, writer: Callable[[], apsw.Connection]) -> None:
         self._directory, self._files, self._vfs, self._writer = directory, files, vfs, writer

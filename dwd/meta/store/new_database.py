@@ -1,4 +1,4 @@
-"""Prepares a database before it becomes a group's live one: creates the first, or verifies a snapshot."""
+"""Prepares a database to become live: creates a group's first database, or verifies a snapshot."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@
                        'u' [bytes u32][UTF-8]           text
                        's' [bytes u32][bytes]           blobs
             all little-endian: the second version of Python's marshal, which writes it several times faster than
-            anything composed here could. That it still does is verified at import, against a golden row.
+            Python code could. A golden row verifies at import that marshal's format has not changed.
     table   the sum of its rows' hashes, as little-endian numbers, modulo 2^256
 
 The sum is independent of row order, and one addition or subtraction adds or removes a row. It protects against

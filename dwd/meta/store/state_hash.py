@@ -59,7 +59,7 @@ class _Progress:
     table: str
     places: tuple[int, ...]
     first: LiteralString
-    """The statement for the first rows, and for those after `last`."""
+    """The statement that reads the first rows. `next` reads the rows after `last`."""
     next: LiteralString
     last: Row | None = None
     total: int = 0
@@ -79,7 +79,7 @@ class StateHasher:
         self._added_rows: defaultdict[str, list[Row]] = defaultdict(list)
         self._scan: _Progress | None = None
         self._scanned: set[str] = set()
-        self._found: str | None = None
+        self._corruption: str | None = None
         self.newest: StateHash | None = None
         connection.execute(_TABLES)
         connection.preupdate_hook(_make_preupdate_hook(self._removed_rows, self._added_rows))
@@ -101,7 +101,7 @@ class StateHasher:
         self._encoded.clear()
         self._removed_rows.clear()
         self._added_rows.clear()
-        self._scan, self._found = None, None
+        self._scan, self._corruption = None, None
         self._scanned.clear()
         row = self._fetch_one("SELECT log_index, definition, sums, digest FROM state_hash")
         if row is not None and row[1] == DEFINITION:
@@ -221,7 +221,7 @@ class StateHasher:
             scan.last = _extract_key(scan, rows[-1])
         else:
             if (scan.total - self._sums.get(scan.table, 0)) % MODULUS:
-                self._found = self._found or f"table {scan.table} has corrupt rows"
+                self._corruption = self._corruption or f"table {scan.table} has corrupt rows"
             self._scanned.add(scan.table)
             self._scan = None
         return Scan(finished=False, rows=len(rows))
@@ -241,7 +241,7 @@ class StateHasher:
         )
 
     def _finish_scan(self, position: SnapshotMeta) -> Scan:
-        corruption, self._found = self._found, None
+        corruption, self._corruption = self._corruption, None
         self._scanned.clear()
         if database.read_position(self._connection) != position:
             corruption = corruption or "the stored log position is corrupt"

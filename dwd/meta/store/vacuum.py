@@ -1,6 +1,6 @@
-"""Returns the free pages of a group's database to the file system. No row changes, so each replica does this alone.
+"""Returns the free pages of a group's database to the file system. No row changes, so replicas vacuum independently.
 
-A database shrinks in place, a few pages at a time. Releases before 1.3 did not create their databases for that. Such a
+A database shrinks in place, a few pages at a time. Databases created before release 1.3 do not support that. Such a
 database is rewritten once, when most of it is free, and its group applies no entries meanwhile.
 """
 
@@ -28,7 +28,10 @@ REWRITE_BYTES_MAX = 256 * MIB
 
 @frozen
 class VacuumResult:
-    """`reusable_bytes` are the free pages that remain in the file. `is_postponed`: a reader or split is in the way."""
+    """The result of one vacuum step.
+
+    `reusable_bytes` is the free space left in the file. `is_postponed` means that a reader or split blocked the step.
+    """
 
     reusable_bytes: int = 0
     has_more: bool = False
