@@ -59,7 +59,7 @@ class Freshness:
         self._refused_at = self._leader_wait_expired_at = self._startup_grace_until = float("-inf")
 
     def doors_open(self) -> None:
-        """Has the first requests after a start wait for the node to reach its cluster, instead of being refused."""
+        """Starts the startup grace period, in which requests wait for the first confirmation instead of failing."""
         self._startup_grace_until = self._clock.monotonic() + START_SECONDS
 
     async def run(self) -> None:

@@ -144,7 +144,7 @@ class ControlView:
         return self._federation[1]
 
     def outlook(self) -> bytes:
-        """Returns the regions' reports as `dwd.regions.failover` has stored them; the same object until they change."""
+        """Returns the regions' encoded reports for `dwd.regions.failover`, cached until they change."""
         return self._outlook.get("", self._versions[Part.OUTLOOK], lambda: self._read(federation_config.outlook))
 
     def shared_bucket(self, name: str) -> int:
@@ -174,7 +174,7 @@ class ControlView:
         return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
 
     def unshown_protections(self) -> Iterator[Account | None]:
-        """Yields the replicated protections and IAM entities that local rows do not fully show, with None between."""
+        """Yields the replicated protections and IAM entities not fully applied to local rows. Skip any None items."""
         yield from self._read(iam_regions.unshown)
         for name in self._read(protections.names):
             yield self._read(partial(protections.unshown, name=name))
@@ -284,7 +284,7 @@ class ControlView:
         )
 
     def iam(self, kind: Entity, name: str) -> Attributes:
-        """Returns the attributes of an IAM entity. One that does not exist has none."""
+        """Returns an IAM entity's attributes, which are empty if the entity does not exist."""
         load = partial(iam.attributes, kind=kind, name=name)
         return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(load))
 

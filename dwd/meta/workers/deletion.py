@@ -37,7 +37,7 @@ class DeletionWorker:
             try:
                 await self._client.delete_bucket(name, deadline=deadline, begun_under=epoch)
             except (Conflict, NotFound):
-                continue  # undone, since it is not empty; or somebody was faster
+                continue  # the bucket is not empty, or another caller acted first
             except DwError as error:
                 failure = error  # it must not hold up the other buckets
         self._seen = deleting

@@ -108,7 +108,7 @@ class LeadershipWorker:
         return active - not_leading(self._client.view.topology(), self._clock.unix_ms())
 
     def _list_stable_nodes(self) -> list[NodeRow]:
-        """Returns the nodes that have been up for a while. The others are given nothing, and keep what they lead."""
+        """Returns the nodes that have been up for SETTLE_SECONDS. Other nodes neither gain nor lose leaderships."""
         since = self._clock.unix_ms() - int(SETTLE_SECONDS * 1000)
         rows = self._client.view.topology().nodes
         return [row for row in rows if row.liveness is Liveness.UP and stamp_ms(row.liveness_since) <= since]

@@ -31,7 +31,7 @@ class LivenessWorker:
 
     @property
     def quiet_seconds(self) -> float:
-        """The leader sleeps until the most silent node could count as down."""
+        """The time until a node could first be marked as down. The leader sleeps for this long."""
         if self._leading_since is None:
             return UNTIL_CHANGE
         nodes = self._client.view.topology().nodes

@@ -214,7 +214,7 @@ class MembershipWorker:
             for change in step.changes:
                 member = await self._prepare_member(status, change)
                 if member is None:
-                    return True  # its node is passed over now, so the next one can be asked at once
+                    return True  # that node is now in backoff, so another node can be tried at once
                 changes.append(ConfigurationChange(kind=change.kind, member=member))
             request = changes[0] if len(changes) == 1 else JointChange(changes=tuple(changes))
             await self._host.change(group, request, deadline=deadline)

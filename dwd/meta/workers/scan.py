@@ -76,7 +76,7 @@ class ScanWorker:
                 self._checker.scanned(group, step.found)
                 rows = self._rows.pop(group, 0)
                 if await self._passes.resume(f"scan-{group}", 0):
-                    # A finding is kept in memory. Counted as small, the replica is read again after a restart.
+                    # Findings are only in memory. Recording 0 rows forces another scan after a restart.
                     await self._passes.finish(f"scan-{group}", 0 if step.found else rows)
                 return Progress.BUSY if self._left else Progress.IDLE
         return Progress.IDLE
@@ -95,7 +95,7 @@ class ScanWorker:
                 return None
             return await self._host.examine(group, _scan_next_rows)
         except (NotFound, Unavailable, Corrupt):
-            return None  # gone, or broken: then its replica is replaced
+            return None  # the replica is gone, or is broken and will be replaced
 
 
 def _scan_next_rows(machine: StateMachine) -> Scan:

@@ -49,7 +49,7 @@ class UpkeepWorker:
         options: UpkeepOptions | None = None,
         may_drain: Callable[[GroupId], Awaitable[bool]] | None = None,
     ) -> None:
-        """`may_drain` tells whether running reads can do without the block lists of a shard's deleted objects."""
+        """`may_drain` returns whether no running read still needs the block lists of a shard's deleted objects."""
         self._may_drain = may_drain
         self._client = client
         self._clock = clock

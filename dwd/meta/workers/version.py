@@ -56,7 +56,7 @@ class VersionWorker:
         allowed = min(self._newest, allowed_version(self._client.view.topology()), finalized)
         behind = [g for g in self._host.groups() if self._client.leads(g) and self._client.version(g) < allowed]
         shard_map = self._client.view.topology().shard_map
-        behind = [g for g in behind if shard_map.resharding_of(g) is None]  # halves should not differ
+        behind = [g for g in behind if shard_map.resharding_of(g) is None]  # siblings must match
         errors = list[DwError]()
         raised = False
         for group in behind:

@@ -137,7 +137,7 @@ class Action(Enum):
 
     @property
     def on_objects(self) -> bool:
-        """Whether its resource is an object, not the bucket."""
+        """Whether the action's resource is an object, not a bucket."""
         return self.value.startswith("object:")
 
     @property
