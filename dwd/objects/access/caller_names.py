@@ -37,7 +37,7 @@ def compile_match(key: str, given: tuple[str, ...], compile_values: Compile, *, 
 
 
 def add_role_ids(texts: tuple[str, ...]) -> tuple[str, ...]:
-    """Lets ${aws:userid} also stand for `role/ROLE`, as in release 1.2, so that what it protected stays protected."""
+    """Adds variants in which ${aws:userid} means `role/ROLE`, so that restrictions from release 1.2 still apply."""
     return (*texts, *(_USER_ID.sub("${aws:PrincipalAccount", text) for text in texts if _USER_ID.search(text)))
 
 

@@ -10,8 +10,8 @@
 A bucket policy grants nothing on objects that the bucket's owner does not own. That owner may delete such
 objects but not read them.
 
-A conflicting version from another region may get a key of its own. Nothing is allowed on that key which is not allowed
-on the one that it was written to.
+A conflicting version from another region may be moved to a separate key. A request on that key must also be allowed
+on the original key.
 
 An unverified email address can only take access away: the request must be allowed both with and without it.
 
@@ -107,7 +107,7 @@ class Request:
         return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
 
     def trust_email(self) -> Request | None:
-        """See `Context.trust_email`. Only the sessions of roles have an address."""
+        """Returns the request with a role session's unverified email as `jwt:email`, or None if there is none."""
         context = self.context.trust_email() if self.principal.user.startswith(ROLE) else None
         return None if context is None else replace(self, context=context)
 

@@ -185,7 +185,7 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
     if bucket is not None and _LOCATION in keys:
         raise malformed(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
     patterns = add_role_ids(resources) if variables and allows == other_resources else resources
-    if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an idle permission
+    if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an ineffective Allow
         _refuse_ineffective(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
@@ -207,7 +207,10 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
 
 
 def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Action]:
-    """Returns no actions for those of another service. Denying them is refused, because it would not be enforced."""
+    """Returns the actions that `text` matches, or none if it names another service.
+
+    Denying another service's actions raises, because the denial would not be enforced.
+    """
     if bucket is not None or not is_of_other_service(text):
         return actions_like(text, on_cluster=bucket is None)
     if denied:

@@ -41,7 +41,7 @@ class RequestFacts:
     signed_at: str = ""
     """The signing time in ISO 8601 format, if the signature includes one."""
     region: str = ""
-    """The S3 region of this node. That of the signature does not count, because the client chooses it."""
+    """This node's S3 region. The signature's region is ignored, because the client chooses it."""
     location: str = ""
     """The location constraint of a new bucket."""
     bucket_tags: Mapping[str, str] | None = None
@@ -102,7 +102,7 @@ def context_of(
 
 
 def list_absent_keys(keys: Iterable[str]) -> list[str]:
-    """Returns those of the lower-case keys that no request to dwd has, such as a VPC's."""
+    """Returns the given lowercase condition keys that no request to dwd ever has, such as VPC keys."""
     return sorted({key for key in keys if _find_source(key) is None})
 
 
@@ -255,4 +255,4 @@ SOURCES: Mapping[str, Source] = {
     "s3:x-amz-storage-class": _read_header,
     "s3:x-amz-website-redirect-location": _read_header,
 }
-"""Every condition key that a request can have. A name that ends in a slash is followed by that of a tag."""
+"""Maps each supported condition key to its source. A key that ends in a slash is a prefix for tag names."""

@@ -1,7 +1,7 @@
 """Lists the valid condition keys and the actions that they apply to. `facts.SOURCES` supplies their values.
 
-A key that no request here ever has (of VPCs, organisations, access points) is valid and absent, as it is at AWS for a
-request from elsewhere. A key that does not go with an action is refused: a `Deny` on it would never take effect.
+Keys for VPCs, organizations and access points are valid but always absent, as they are at AWS for outside requests. A
+key that does not apply to an action is refused, because a `Deny` on it would never take effect.
 
 Source: AWS Service Authorization Reference, "Condition keys for Amazon S3"; IAM, "AWS global condition context keys".
 """

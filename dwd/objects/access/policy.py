@@ -33,7 +33,7 @@ class Statement:
     keys: frozenset[str] = frozenset()
     """The condition keys of its conditions and variables, in lower case."""
     is_extended: bool = False
-    """It names another service or s3:LocationConstraint, which nodes can read from EXTENDED_VERSION on."""
+    """Whether the statement names another service or s3:LocationConstraint, which requires EXTENDED_VERSION."""
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
         """Returns whether the principal, resource and conditions match. The caller has already matched the action."""

@@ -38,7 +38,7 @@ def malformed(rule: PolicyRule, message: str, *, hint: str = "", **facts: str | 
 
 
 def reword_for_identity(error: InvalidArgument) -> None:
-    """Changes an error of `malformed` to speak of an identity policy, which has no bucket and no principal."""
+    """Rewords an error from `malformed` for an identity policy, which has no bucket or principal."""
 
     def reword(text: object) -> str:
         return str(text).replace(FIELD, "a policy").replace("Principal, Action", "Action")

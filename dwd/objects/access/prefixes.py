@@ -31,7 +31,7 @@ def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
 
 
 def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy | None:
-    """Returns the statements that can allow the request on all keys, or None if one may deny it on some."""
+    """Keeps the statements that can allow the request on every key. Returns None if a Deny may match any key."""
     certain = []
     for statement in policy.statements:
         if request.action not in statement.actions or not statement.principals.include(request.principal):
@@ -48,7 +48,7 @@ def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy |
 
 
 def _match_prefix(statement: Statement, request: Request, *, exact: bool) -> tuple[bool, bool]:
-    """Returns whether the statement may name some of the keys, and whether it names all of them."""
+    """Returns whether the statement may match some keys under the prefix, and whether it matches all of them."""
     prefix = request.resource
     some = every = statement.resources(prefix, request.context)
     if not exact:

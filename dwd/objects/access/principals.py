@@ -44,7 +44,7 @@ class Named:
     everyone: bool = False
     users: frozenset[str] = frozenset()
     accounts: frozenset[str] = frozenset()
-    """Those of the users that are named as accounts, which need not exist."""
+    """The subset of `users` given as account ARNs. These users need not exist."""
     services: frozenset[str] = frozenset()
     others: bool = False
 
@@ -58,7 +58,7 @@ def user_arn(name: str) -> str:
 
 
 def role_named(arn: str) -> str:
-    """Returns the name of the role, or nothing if the text is not the ARN of one."""
+    """Returns the role's name, or an empty string if `arn` is not a role ARN."""
     return match[1] if (match := _ROLE.fullmatch(arn)) else ""
 
 

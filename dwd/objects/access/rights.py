@@ -16,7 +16,7 @@ class Rights:
     attached: Policy = field(compare=False)
     """All statements of the policies of the user and its groups, or of the role."""
     limits: tuple[Policy, ...] = field(default=(), compare=False)
-    """The policies of the key and of the session. Each has to allow a request, and none adds a right."""
+    """The policies of the access key and session. They grant nothing, but all of them must allow a request."""
     creates_buckets: bool = True
     """Whether the caller may create buckets without a policy that allows it."""
     claims: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
