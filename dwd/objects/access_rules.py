@@ -21,7 +21,7 @@ REMEMBERED_MAX = 1_000
 class Rules:
     """The cache of bucket access rules. Each node has one.
 
-    Hazard: anonymous callers are admitted by the local control state alone, so that has to be fresh.
+    Hazard: anonymous callers are authorized from the local control replica alone, so it must be fresh.
     """
 
     def __init__(self, meta: MetaClient) -> None:

@@ -191,7 +191,7 @@ class Protection:
             packed = packer.pack(plain, 0)
             packing, data = packed.packing, packed.data
         sealed = self.keys.bucket(self.row).inline.seal(data, context=owner_of(self.row.name, self.key))
-        return sealed, self._sealing(packing, self._key() if own_key else b"")
+        return sealed, self._envelope(packing, self._key() if own_key else b"")
 
     def seal(self, inline: Buffer | None) -> tuple[bytes | None, bytes]:
         """Returns an object's encrypted inline data and key envelope. The data is None for an object in blocks."""
@@ -199,7 +199,7 @@ class Protection:
 
     def sealing(self) -> bytes:
         """Returns the key envelope for an upload, or for an object stored in blocks."""
-        return self._sealing(0, b"" if self.scheme is Scheme.NONE else self._key())
+        return self._envelope(0, b"" if self.scheme is Scheme.NONE else self._key())
 
     def require_current(self, now: BucketRow) -> BucketRow:
         """Returns `now`, the bucket's current row. Raises Unavailable if these settings no longer suit the bucket."""
@@ -217,7 +217,7 @@ class Protection:
         self._data_key = self._data_key or new_key()
         return self._data_key
 
-    def _sealing(self, packing: int, data_key: bytes) -> bytes:
+    def _envelope(self, packing: int, data_key: bytes) -> bytes:
         if self.scheme is Scheme.NONE and not (packing or data_key or self.name):
             return b""
         box = b""
@@ -279,10 +279,10 @@ class Unsealer:
         objects.customer_key_wrong, Corrupt, or the errors of `ObjectKeys`.
         """
         self._keys, self._row, self._key = keys, row, key
-        self._sealing = decode_key_envelope(sealing)
+        self._envelope = decode_key_envelope(sealing)
         self._ciphers: dict[bytes, AESGCM] = {}
         self._data_key = b""
-        scheme, box = self._sealing.scheme, self._sealing.box
+        scheme, box = self._envelope.scheme, self._envelope.box
         if scheme is Scheme.CUSTOMER and not customer:
             raise InvalidArgument(
                 "objects.customer_key_needed",
@@ -298,21 +298,21 @@ class Unsealer:
 
     def packer(self, level: int, salt: bytes) -> Packer | None:
         """Returns the packer for a part of the upload, or None if its blocks are stored unchanged."""
-        if self._sealing.scheme is Scheme.NONE:
+        if self._envelope.scheme is Scheme.NONE:
             return Packer(level=level, cipher=None) if level else None
         return Packer(level=level, cipher=self._get_cipher(salt))
 
     def block(self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes) -> PackedBlock | None:
         """Returns a block's decoder, or None if it is stored unchanged. Raises Corrupt or VersionRefused."""
-        if not packing and self._sealing.scheme is Scheme.NONE:
+        if not packing and self._envelope.scheme is Scheme.NONE:
             return None
-        cipher = None if self._sealing.scheme is Scheme.NONE else self._get_cipher(salt)
+        cipher = None if self._envelope.scheme is Scheme.NONE else self._get_cipher(salt)
         return PackedBlock(packing=packing, length=length, plain_length=plain_length, position=position, cipher=cipher)
 
     def open_inline(self, sealed: bytes, size: int) -> Buffer:
         """Decrypts and decompresses an inline object. Raises Corrupt or VersionRefused."""
         data = self._keys.bucket(self._row).inline.open(sealed, context=owner_of(self._row.name, self._key))
-        packing = self._sealing.inline_packing
+        packing = self._envelope.inline_packing
         if not packing:
             return data
         cipher = self._get_cipher(b"") if packing & SEALED else None
@@ -322,14 +322,14 @@ class Unsealer:
     def sealing_for(self, key: str) -> bytes:
         """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
         if not self._data_key:
-            return encode_key_envelope(self._sealing)
+            return encode_key_envelope(self._envelope)
         box = self._get_wrapping_key(b"").wrap(self._data_key, owner_of(self._row.name, key))
-        return encode_key_envelope(replace(self._sealing, box=box))
+        return encode_key_envelope(replace(self._envelope, box=box))
 
     def _get_wrapping_key(self, customer: bytes) -> WrappingKey:
-        if self._sealing.scheme is Scheme.CUSTOMER:
+        if self._envelope.scheme is Scheme.CUSTOMER:
             return customer_key(customer)
-        return self._keys.named(self._sealing.name) if self._sealing.name else self._keys.bucket(self._row)
+        return self._keys.named(self._envelope.name) if self._envelope.name else self._keys.bucket(self._row)
 
     def _unwrap(self, customer: bytes, box: bytes) -> bytes:
         try:

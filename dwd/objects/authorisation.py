@@ -50,7 +50,7 @@ class BucketAccess:
     caller: Caller
     rules: BucketRules | None
     is_minio_compatible: Callable[[str], bool] | None = None
-    """Returns whether the named bucket follows MinIO, which tells anyone who may read a key that it is missing."""
+    """Returns whether a bucket follows MinIO, where read permission suffices to learn that a key is missing."""
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
         """Authorizes an action on the bucket, or on `key` regardless of the object there.
@@ -91,7 +91,7 @@ class BucketAccess:
         return require_object(answer, self.row.name, key, version)
 
     def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
-        """See `dwd.objects.access.prefixes.allows_all`."""
+        """Returns whether the action is allowed on every object under `prefix`, or on that key if `exact`."""
         request = request_of(self.caller, action, self.row.name, prefix, owner=self.row.owner)
         return self.rules is None or allows_all(request, self.rules, exact=exact)
 
@@ -164,7 +164,7 @@ def request_of(
     found: ObjectRules | None = None,
     tags: Mapping[str, str] | None = None,
 ) -> Request:
-    """Returns the request as policies see it. `owner` is that of the bucket."""
+    """Builds the request that policies evaluate. `owner` is the bucket's owner."""
     principal, rights = Principal(user=caller.user, admin=caller.admin), caller.rights
     session = caller.session_keys or (rights.claims if rights else NOTHING_SAID)
     context = context_of(caller.facts, principal, owner, said, session=session, tags=tags, action=action)

@@ -1,4 +1,4 @@
-"""Lists the buckets that a caller owns or was given access to. Those that are open to every user are left out."""
+"""Lists the buckets that a caller owns or was granted access to. A grant to every user does not count."""
 
 from __future__ import annotations
 

@@ -61,8 +61,10 @@ async def create_bucket(
     then: Sequence[Action] = (),
     deadline: float,
 ) -> BucketInfo:
-    """Creates a bucket. Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument
-    (name, profile, too few devices), NotFound objects.no_such_named_key, and as `access_documents` does.
+    """Creates a bucket. `then` lists further actions that the caller must be allowed to perform on it.
+
+    Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument (name, profile, too few
+    devices), NotFound objects.no_such_named_key, or the errors of `access_documents`.
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
@@ -131,7 +133,7 @@ async def _create(context: Context, caller: Caller, command: CreateBucket, deadl
         if caller.user.startswith(ROLE):
             raise AlreadyExists("objects.bucket_exists", message) from None
         raise AlreadyExists("objects.bucket_exists", message, as_minio=True) from None
-    except NotFound:  # the shared owner exists only once it was needed
+    except NotFound:  # the shared owner is created on first use
         if command.owner != STS_USER:
             raise
     with suppress(AlreadyExists):
@@ -165,7 +167,7 @@ async def set_bucket_at_rest(
     if options is not None and options.blocks_customer_keys:
         require_known(context, OPTIONS_VERSION)
     chosen = default_encryption(context) if to_default else encryption
-    while True:  # until the deadline; else a change of the compression could undo a concurrent one of the encryption
+    while True:  # retries until the deadline, so that a compression change never undoes an encryption change
         row = await fresh_bucket(context, bucket, deadline=deadline)
         at_rest = at_rest_of(
             row.at_rest.compression if compression is None else compression,
