@@ -12,7 +12,7 @@ from typing import Any
 from dwd.base.frozen import frozen
 
 COMMON = ("--context", "--json", "--output", "--quiet")
-"""The options that nearly every verb has. Pages show them apart from the verb's own."""
+"""The options that nearly every command has. Help pages list them separately."""
 HELP = ("--help", "-h")
 _EXAMPLE = "Example: "
 

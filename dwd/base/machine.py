@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 
 
 class Fallback(StrEnum):
-    """Names a fast path that is off. Fields hold it as text, because a later release may know more of them."""
+    """Names a fast path that is disabled. Fields store the name as text, because later releases may add names."""
 
     CACHED_READS = "RWF_NOWAIT"
     FALLOCATE = "fallocate"
@@ -37,7 +37,7 @@ class Listener:
     address: str
     loopback: bool
     encrypted: bool
-    """It has a certificate, or is declared to stand behind a proxy that has one."""
+    """Whether the listener has a certificate, or is declared to be behind a TLS proxy."""
     certificate: str = ""
     """The path of its certificate."""
     begins_unix_ms: int = 0

@@ -1,4 +1,4 @@
-"""Names the pages of the manual in the way that `dwctl help` takes them."""
+"""Converts links to manual pages into `dwctl help` commands."""
 
 from __future__ import annotations
 

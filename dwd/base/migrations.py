@@ -18,11 +18,11 @@ CHECKSUM_CHANGED = "migration.checksum_changed"
 
 class Kind(StrEnum):
     COMMAND = "command"
-    """It takes effect in one entry of a group's log."""
+    """Takes effect in one entry of a group's log."""
     ONLINE = "online"
     """Processes a group's rows in throttled batches while clients are being served."""
     OFFLINE = "offline"
-    """It changes a format on one node while nothing uses it."""
+    """Changes a storage format on one node while the data is not in use."""
 
 
 class Scope(StrEnum):

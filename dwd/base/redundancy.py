@@ -6,7 +6,7 @@ from dwd.base.units import counted
 
 
 def single_copies(buckets: int, nodes: int, blocks: int = 0) -> str:
-    """Returns a clause that says what is stored only once. It is empty where nothing is."""
+    """Returns a clause that says which data is stored only once, or "" if there is no such data."""
     if buckets:
         return f"there is only one copy of the data in {counted(buckets, 'bucket')}"
     if blocks:

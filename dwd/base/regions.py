@@ -40,18 +40,18 @@ class Region:
     """Increases when the region is fenced. Requests with an older epoch are rejected."""
     state: RegionState = RegionState.ACTIVE
     witness: bool = False
-    """It votes, and stores no objects."""
+    """Whether the region only votes, and stores no objects."""
     priority: int = 0
-    """The higher one is preferred."""
+    """A region with a higher priority is preferred."""
     cluster: str = ""
     endpoints: tuple[str, ...] = ()
     authorities: str = field(default="", repr=False)
-    """The certificates of its authorities, in PEM."""
+    """The region's CA certificates, in PEM."""
     labels: tuple[str, ...] = ()
     s3_url: str = ""
     """The region's S3 endpoint for clients."""
     joined_unix_ms: int = 0
-    """When it was admitted; 0 for the founder. It has to be seeded with the buckets that are older."""
+    """When the region joined, or 0 for the founder. The region needs an initial copy of every older bucket."""
     token: str = ""
     """The ID of the invitation with which it joined."""
     successor: int = 0
@@ -78,7 +78,10 @@ class Invitation:
 
 @frozen
 class FederationConfig:
-    """The configuration that the regions agree on. `regions` is sorted by number, and includes removed ones."""
+    """The configuration that the regions agree on.
+
+    `regions` is sorted by number, and includes removed regions. `pacts` configures the strongly consistent buckets.
+    """
 
     identity: str
     """The id of the cluster that founded the federation, with a suffix if it did so by leaving another."""
@@ -86,7 +89,7 @@ class FederationConfig:
     regions: tuple[Region, ...] = ()
     invitations: tuple[Invitation, ...] = ()
     failovers: tuple[Failover, ...] = ()
-    """The latest ones, oldest first."""
+    """The most recent failovers, oldest first."""
     auto_failover_seconds: int = 0
     """A region that is unreachable for this long is failed over. 0 disables automatic failover."""
     roster_revision: int = 0

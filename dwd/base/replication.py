@@ -18,7 +18,7 @@ REPLICATION = "replication"
 SEEDED = "seeded"
 """The kind of the region-local document that names the last completed seeding (initial copy)."""
 RECENT_MS = 6 * DAY_MS
-"""Deletions that are younger still have their tombstones, with a day to spare."""
+"""A deletion younger than this still has its tombstone, with a day to spare."""
 _DECODED_MAX = 1_000
 
 
@@ -75,7 +75,7 @@ class Replication:
     """The settings of one bucket."""
 
     regions: tuple[str, ...] = ()
-    """The regions that hold its objects, by name. Empty: all but witnesses."""
+    """The names of the regions that store the bucket's objects. Empty means every region except witnesses."""
     rules: tuple[Rule, ...] = ()
     """Per-region filters. A region without a rule gets every object."""
     consistency: Consistency = Consistency.LOCAL
@@ -86,9 +86,9 @@ class Replication:
     rpo_seconds: int = 0
     rpo_guard: RpoGuard = RpoGuard.OFF
     read_through: bool = False
-    """A region that lacks an object serves it from one that has it."""
+    """Whether a region that lacks an object serves it by reading from another region."""
     redirect: bool = False
-    """A region that does not serve a request of S3 answers 307, and names one that does."""
+    """Whether a region that does not serve an S3 request redirects it (307) to a region that does."""
     added: tuple[tuple[str, int], ...] = ()
     """The regions that became full replicas through a settings change, each with the change's time in Unix ms."""
     sources: tuple[str, ...] = ()

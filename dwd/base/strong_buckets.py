@@ -25,7 +25,9 @@ class PactState(IntEnum):
 
 @frozen
 class Pact:
-    """The config of a strong bucket for one epoch. `era` is the revision of the federation config that began it.
+    """The configuration of a strongly consistent bucket for one epoch.
+
+    `era` is the federation config revision that began the epoch. `holders` are the regions that store the data.
 
     Invariant: its voters never change, so any two of its majorities share a region. The class name is a wire name.
     """

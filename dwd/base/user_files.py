@@ -72,10 +72,10 @@ def read_keys(source: Source, *, required: bool = False) -> bytes:
 
 
 def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str:
-    """Returns the first line without the spaces around it, or the `whole` text without its last line ends.
+    """Returns the stripped first line, or with `whole` the entire text without trailing newlines.
 
-    It is never blank. A line is returned as soon as it is typed. A credentials file is refused, because its first
-    line is a heading that anyone could guess. So is a line that also has the ID of the key.
+    The result is never blank. A line is returned as soon as it is typed. A credentials file is rejected, because its
+    first line is a heading that anyone could guess. A line that also contains the key's ID is rejected too.
     """
     if whole:
         secret = read_text(source).rstrip("\n")

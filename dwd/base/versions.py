@@ -24,9 +24,9 @@ class Versioning(IntEnum):
 
 
 CURRENT = 0
-"""The latest version, unless that is a delete marker. Also the version of an object whose bucket never kept any."""
+"""Selects the latest version, unless that is a delete marker. Objects in unversioned buckets also have this ID."""
 NULL_VERSION = 1
-"""The version called "null": written before the bucket kept versions, or while it had suspended that."""
+"""The "null" version, which was written before versioning was enabled or while it was suspended."""
 LATEST = 2
 """The latest version, or the delete marker that stands in its place."""
 DISPLACED = 1 << 62
@@ -36,12 +36,12 @@ DRAFTED = DISPLACED | 1 << 61
 
 
 def displaced_name(dot: int) -> int:
-    """Returns the name of the conflict record that keeps this write."""
+    """Returns the version ID of a write's conflict record. `dot` is the write's timestamp and region number."""
     return DISPLACED | dot
 
 
 def is_displaced(name: int) -> bool:
-    """Returns whether the name is one that clients cannot see: that of a conflict record, or of a draft."""
+    """Returns whether the version ID belongs to a conflict record or a draft, which clients cannot see."""
     return name >= DISPLACED
 
 
@@ -56,7 +56,7 @@ def draft_dot(name: int) -> Stamp:
 
 
 def is_draft(name: int) -> bool:
-    """Returns whether the name is that of a draft."""
+    """Returns whether the version ID belongs to a draft, which is a write that awaits the regions' vote."""
     return name >= DRAFTED
 
 
@@ -92,7 +92,7 @@ UNLOCKED = Lock()
 
 @frozen
 class Origin:
-    """The identity that an imported version had on its server. It holds only for the row with this stamp.
+    """The identity that an imported version had on its source server. It applies only to the row with `stamp`.
 
     `etag` is kept for the null version, whose ID does not tell one write from another.
     """

@@ -1,12 +1,13 @@
 """Reads a request body for the store: removes its framing, verifies it, and yields it in buffers.
 
-A small body is read whole. A fast client fills one buffer per block, which `filling` must grant, and its digests are
-computed on a worker thread. The bytes of a slow client are passed on as they arrive, and `dwd.objects.upload` bounds
-their memory. Each block decides anew. Only the source limits how long a client may be silent.
+A small body is read whole. A fast client fills one buffer per block, leased from the memory budget `filling`, and its
+digests are computed on a worker thread. The bytes of a slow client are passed on as they arrive, and
+`dwd.objects.upload` bounds their memory. A client's speed is judged again for each block. Only the source limits how
+long a client may be silent.
 
-Invariants: a buffer that was yielded is never written again; `chunks` returns normally only if the length, signatures
-and digests were right; a grant of `filling` that others need waits for its client for at most FILL_STEPS steps.
-Hazard: a forwarded source loses bytes when its `read` is cancelled. So a block is filled by a task that finishes its
+Invariants: a yielded buffer is never written again. `chunks` returns normally only if the length, signatures and
+digests were right. A lease that other uploads need waits for its client for at most FILL_STEPS steps.
+Hazard: a forwarded source loses bytes when its `read` is canceled. So a block is filled by a task that finishes its
 read even after the block was taken from it.
 """
 
@@ -118,7 +119,7 @@ class _Block:
 
 
 class UploadBody:
-    """Implements `Body` over a BodySource. `seconds_for` limits the wait for a grant of `filling`."""
+    """Implements `Body` over a BodySource. `seconds_for` limits the wait for memory from the budget `filling`."""
 
     def __init__(
         self,
@@ -238,7 +239,7 @@ class UploadBody:
                 lease.give()
 
     async def _reserve(self, room: int) -> Lease | None:
-        """Returns a grant for a buffer. A body that may be small goes on without one rather than wait. Raises Busy."""
+        """Leases memory for a buffer. If the body may be small, returns None instead of waiting. Raises Busy."""
         if (self._length or self._taken) <= SMALL_UPLOAD_BYTES:
             return self._filling.take_now(room, line=self)
         return await self._filling.take(room, deadline=self._filling.soon(self._seconds_for(room)), line=self)

@@ -38,7 +38,7 @@ class DataClass(StrEnum):
 
 Classes = frozenset[DataClass]
 REGULATED: Classes = frozenset({DataClass.PHI, DataClass.PCI})
-"""Every access to these is audited, and fails closed. The two have equal rank."""
+"""The regulated classes, which have equal rank. Every access to their objects is audited, and fails closed."""
 _RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2, DataClass.PHI: 3, DataClass.PCI: 3}
 
 
@@ -128,7 +128,7 @@ def strictest(classes: Iterable[DataClass]) -> Classes:
 
 
 def lowers(before: Classes, after: Classes) -> bool:
-    """Returns whether an object loses a class without gaining one above it."""
+    """Returns whether an object loses a class without gaining a higher-ranked class."""
     highest_rank = max((_RANKS[data_class] for data_class in after), default=-1)
     return any(_RANKS[data_class] >= highest_rank for data_class in before - after)
 

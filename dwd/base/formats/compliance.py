@@ -31,7 +31,10 @@ class Framework(StrEnum):
 
 
 class CheckId(StrEnum):
-    """`dwd.features.compliance.enforcement.core.catalogue` says what each promises, and which frameworks ask for it."""
+    """The ID of a compliance check.
+
+    `dwd.features.compliance.enforcement.core.catalogue` describes each check and the frameworks that require it.
+    """
 
     ANONYMOUS = "access.anonymous"
     UNIQUE_USER = "access.unique_user"
@@ -63,7 +66,7 @@ class CheckId(StrEnum):
 
 
 class State(StrEnum):
-    """The members stand in order from the best to the worst."""
+    """The state of a check. The members are ordered from best to worst."""
 
     NOT_APPLICABLE = "not applicable"
     ENFORCED = "enforced"
@@ -105,7 +108,7 @@ class Check(Protocol):
     async def probe(self, scope: Scope) -> CheckFinding | None:
         """Inspects the current state and returns a finding, or None if nothing is wrong.
 
-        It runs every minute, so it reads this node's copy of control and wakes no group. It also runs before the
+        It runs every minute, so it reads this node's control state and wakes no group. It also runs before the
         framework is enabled, to say what is missing.
         """
         ...

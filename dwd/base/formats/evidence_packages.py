@@ -30,7 +30,7 @@ MANIFEST_PREFIX, SEAL_PREFIX = b"dwd evidence manifest\n", b"dwd evidence seal\n
 SEAL_BYTES = 128
 MEMBERS_MAX = 20_000
 MANIFEST_BYTES_MAX = 8 * MIB
-"""It is also the limit of the zip file's directory."""
+"""The size limit of the manifest, and also of the zip file's directory."""
 _METHODS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)
 """zipfile unpacks the other methods without a bound on memory."""
 

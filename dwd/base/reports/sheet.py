@@ -26,7 +26,7 @@ class Bar:
 class Section:
     """A table. `shares` are the widths of its columns in percent.
 
-    `bars`, one for each row, fill the rest of the width. `head` may have one more word for them. `note` stands
+    `bars`, one for each row, fill the rest of the width. `head` may have an extra heading for them. `note` goes
     between the title and the table.
     """
 

@@ -5,7 +5,7 @@
     survival.goal@bucket/photos  for one bucket
     geo.bandwidth.2              for what is sent to one region, by its number
 
-Hazard: commands of control depend on these forms, and daemons of earlier releases read the last. They must not change.
+Hazard: control group commands depend on these forms, and earlier releases read the last form. They must not change.
 """
 
 from __future__ import annotations

@@ -44,7 +44,7 @@ class Indicator(StrEnum):
 
 class RequestClass(StrEnum):
     SMALL = "small"
-    """It reads, writes or deletes one object, and moves 1 MiB at most."""
+    """A request that reads, writes or deletes one object, and transfers at most 1 MiB."""
     LARGE = "large"
     """Transfers more than 1 MiB. Its latency bound applies per MiB."""
     LIST = "list"
@@ -135,7 +135,7 @@ def of_tier(tier: Tier) -> tuple[Objective, ...]:
 
 
 def in_force(tier: Tier, applied: Iterable[Objective]) -> tuple[Objective, ...]:
-    """Returns the tier's objectives and the applied ones. An applied one replaces the tier's of the same name."""
+    """Returns the tier's default objectives merged with `applied`, which overrides defaults of the same name."""
     return tuple({objective.name: objective for objective in (*of_tier(tier), *applied)}.values())
 
 

@@ -69,7 +69,7 @@ class _Reader:
         self._depth_max = depth_max
         self._values_max = values_max
         self._values = 0
-        self._found: Json = None
+        self._token_value: Json = None
         """The value of the last string or scalar token."""
 
     def document(self) -> Work[Json]:
@@ -85,7 +85,7 @@ class _Reader:
         if self._values % VALUES_A_PIECE == 0:
             yield
         if kind in {_TEXT, _SCALAR}:
-            return self._found
+            return self._token_value
         if kind not in {"{", "["}:
             raise self._syntax_error("a value")
         if depth == self._depth_max:
@@ -112,7 +112,7 @@ class _Reader:
             return members
         while True:
             self._expect(kind, _TEXT)
-            name = str(self._found)
+            name = str(self._token_value)
             if name in members:
                 raise not_json("duplicate", "unique names in an object", at=self._offset)
             self._expect(self._read_token(), ":")
@@ -135,15 +135,15 @@ class _Reader:
             case "mark":
                 return token["mark"]
             case "text":
-                self._found = token["text"]
+                self._token_value = token["text"]
                 return _TEXT
             case "word":
-                self._found = _WORDS[token["word"]]
+                self._token_value = _WORDS[token["word"]]
             case "escaped":
-                self._found = self._parse_escaped_string(token.end() - 1)
+                self._token_value = self._parse_escaped_string(token.end() - 1)
                 return _TEXT
             case _:
-                self._found = self._parse_number(token["number"], is_whole=not token["fraction"])
+                self._token_value = self._parse_number(token["number"], is_whole=not token["fraction"])
         return _SCALAR
 
     def _parse_escaped_string(self, start: int) -> str:

@@ -95,7 +95,7 @@ class Access:
     version: str
     signature_version: str
     auth_type: str
-    """This and `signature_version` have the values that policies know."""
+    """`auth_type` and `signature_version` have the same values as the policy condition keys."""
     host: str
     tls_version: str
 

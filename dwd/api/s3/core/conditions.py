@@ -90,8 +90,9 @@ def write_precondition(headers: Mapping[str, str]) -> Precondition:
 
 
 def delete_condition(headers: Mapping[str, str], *, version: str) -> Sighting | None:
-    """Returns a DELETE's conditions on a version, or on the object beyond If-Match. Returns None if it has none.
-    Raises InvalidArgument s3.invalid_argument.
+    """Parses a DELETE's conditions on size, modification time, or a specific version's ETag.
+
+    Returns None if there are none, even with If-Match on the object. Raises InvalidArgument s3.invalid_argument.
     """
     modified, size = headers.get(_IF_MODIFIED), headers.get(_IF_SIZE)
     etag = headers.get("if-match")

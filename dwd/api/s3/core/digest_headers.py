@@ -24,7 +24,7 @@ class BodyDigests:
     md5: bytes | None = None
     kind: ChecksumKind | None = None
     digest: bytes | None = None
-    """None where it comes in a trailer, or where the request only asks to have it computed."""
+    """The declared checksum. None if it arrives in a trailer, or if the request only asks to have it computed."""
     trailer: str = ""
     """The trailer the digest comes in; empty when it does not."""
 

@@ -81,7 +81,10 @@ class Validator:
         self._depth = 0
 
     def hold(self, node: Node, value: Json, place: Place) -> Work[Failure | None]:
-        """Returns the first failure. Raises InvalidArgument validation.schema_steps if it takes too many steps."""
+        """Validates a value against a schema, and returns the first failure or None.
+
+        Raises InvalidArgument validation.schema_steps if validation takes too many steps.
+        """
         if self.step(node.steps):
             yield
         for check in node.checks:

@@ -21,7 +21,7 @@ def same(one: Json, other: Json) -> bool:
 
 
 def all_differ(validator: Validator, values: list[Json]) -> Work[bool]:
-    """Whether no two are the same."""
+    """Returns whether all values are distinct."""
     numbers: dict[Hashable, int] = {}
     """Interned values. Equal values share a number, so comparisons go only one level deep."""
     seen: set[int] = set()
