@@ -1,4 +1,4 @@
-"""Writes an error in the form that its client reads: that of S3, that of STS, or a page for a browser."""
+"""Renders an error in the format that the client expects: S3 XML, STS XML, or an HTML page."""
 
 from __future__ import annotations
 

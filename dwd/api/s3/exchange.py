@@ -39,7 +39,7 @@ LoadIssuer = Callable[[], Awaitable["SessionIssuer"]]
 
 @fast_dataclass
 class Exchange:
-    """One authenticated request."""
+    """One authenticated request, with the services that its handler needs. `filling` budgets upload buffers."""
 
     head: RequestHead
     operation: Operation
@@ -155,7 +155,7 @@ class Reply:
     length: int | None = None
     object_bytes: int | None = None
     touched: Sequence[Touched] = ()
-    """This and `object_bytes`, the size of the whole object, are for access logs."""
+    """The other objects that the request read or deleted. Access logs use this and `object_bytes`, the full size."""
 
 
 Handler = Callable[[Exchange], Awaitable[Reply]]

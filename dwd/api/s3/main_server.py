@@ -25,7 +25,7 @@ class MainServer(Protocol):
         ...
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
-        """Calls `S3Server.carry_out` on the main server. Raises Unavailable, OutcomeUnknown."""
+        """Executes the request on the main server, through `S3Server.carry_out`. Raises Unavailable, OutcomeUnknown."""
         ...
 
     async def keep_rate(self, caller: str) -> None:
@@ -41,5 +41,5 @@ class OtherRegions(Protocol):
         ...
 
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
-        """Calls `S3Server.carry_out` in `home`. Raises Unavailable, OutcomeUnknown, and as `BodySource.read` does."""
+        """Executes the request in region `home`. Raises Unavailable, OutcomeUnknown, and `BodySource.read`'s errors."""
         ...

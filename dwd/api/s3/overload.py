@@ -1,6 +1,6 @@
 """Queues requests while the node is so busy that consensus falls behind.
 
-Fewer requests at once keep the turns of the event loop short. Nobody is refused, because a client that asks again
+Lower concurrency keeps event loop iterations short. No request is rejected, because a client that retries
 costs more than one that waits.
 """
 

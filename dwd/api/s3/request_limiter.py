@@ -1,11 +1,11 @@
 """Admits the requests of one listener by the work that they cause and the memory that they hold.
 
-An active request holds a *place* (concurrency slot). Uploads over SMALL_BYTES and copies have places of their own, so
-small requests never queue behind them. A request gives up its place for good once its client has proved slow, or its
+An active request holds a concurrency slot (`place`). Uploads over SMALL_BYTES and copies have slots of their own, so
+small requests never queue behind them. A request gives up its slot for good once its client has proved slow, or its
 large download begins. The byte budgets of the store pace the rest of its work.
 
 A large upload or download also counts as a *transfer* until it ends. At the limit of transfers or of connections, the
-slowest client that is below the minimum rate makes room. If there is none, the newcomer is refused.
+slowest client that is below the minimum rate is disconnected. If there is none, the new request is refused.
 
 Invariant: an admitted request never queues here again, and is never shed while its client keeps the minimum rate.
 """
@@ -35,14 +35,17 @@ SLOW_SECONDS = 0.05
 RANK_SECONDS = 1.0
 """While a limit is reached, the slow clients are measured this often. Otherwise they are not measured."""
 FULL_QUEUE_SECONDS = 1.0
-"""The longest wait for a place at the limit of transfers, when many requests would wait only to be refused."""
+"""The longest wait for a slot at the transfer limit, when many requests would wait only to be refused."""
 CROWDED_SHARE = 0.8
 """Above this share of busy connections, new downloads are refused. The rest serve small requests and errors."""
 _DOWNLOAD_LINES = frozenset({"GET", "get_blob"})
 
 
 class Ticket:
-    """The resources of one request. `turn` is its overload queue lease, which is released with its `place`."""
+    """The resources of one request: its concurrency slot (`place`) and its overload queue lease (`turn`).
+
+    Both are released together.
+    """
 
     __slots__ = ("place", "record", "request", "transfer", "transfers", "turn")
 
@@ -91,7 +94,7 @@ class RequestLimiter:
 
     @property
     def working(self) -> int:
-        """The number of requests that hold a place."""
+        """The number of requests that hold a concurrency slot."""
         return self._small.used + self._large.used
 
     async def admit(self, ticket: Ticket, headers: Mapping[str, str], line: str) -> bool:
@@ -100,19 +103,19 @@ class RequestLimiter:
         `line` is the S3 method or REST operation, and these queues take turns. Queueing is cheaper than rejecting,
         because a rejected client retries.
         """
-        places = self._small
+        slots = self._small
         if _is_large(headers):
             if not self._add_transfers(ticket, 1):
                 return False
-            places = self._large
+            slots = self._large
         elif self._connections.busy > self._crowded_from and line in _DOWNLOAD_LINES and not self.shed_slowest():
             return False
-        ticket.place = places.take_now(1)
+        ticket.place = slots.take_now(1)
         if ticket.place is None:
             is_full = self.transfers >= self._limits.transfers
             seconds = min(self._queue_seconds, FULL_QUEUE_SECONDS) if is_full else self._queue_seconds
             try:
-                ticket.place = await places.take(1, deadline=places.soon(seconds), line=line)
+                ticket.place = await slots.take(1, deadline=slots.soon(seconds), line=line)
             except Busy:
                 return False
             if ticket.request.transport is None:  # the client gave up, and may have sent something newer since
@@ -122,7 +125,7 @@ class RequestLimiter:
         return True
 
     async def admit_download(self, record: AccessRecord, reply: Reply) -> bool:
-        """Counts a large reply to a GET as a transfer, once. Returns False, and closes it, if there is no room."""
+        """Counts a large GET reply as a transfer, once. At the limit, closes the reply's stream and returns False."""
         if (reply.length or len(reply.body)) <= SMALL_BYTES:
             return True
         ticket = self.admitted.get(record.request_id)
@@ -148,7 +151,7 @@ class RequestLimiter:
 
     def shed_slowest(self, address: str = "", *, only_transfers: bool = False) -> bool:
         """Closes the slowest request below the minimum rate, of `address` if given. Returns whether there was one."""
-        self._rank()
+        self._rank_slow_clients()
         for ticket in self._stalled:
             protocol = ticket.request.protocol
             is_eligible = ticket.transfer.is_waiting and (ticket.transfers or not only_transfers)
@@ -179,7 +182,7 @@ class RequestLimiter:
                 ticket.release_place()
                 self._slow[ticket] = RateCredit(ticket.count_moved_bytes())
 
-    def _rank(self) -> None:
+    def _rank_slow_clients(self) -> None:
         now, rate = self._clock.monotonic(), self._limits.bytes_per_second_min
         if now - self._ranked_at < RANK_SECONDS:
             return

@@ -1,6 +1,6 @@
 """Parses object metadata from request headers, and returns it in response headers.
 
-Invariants: headers that ask for what is not offered are refused, never dropped: a client that asked for encryption
+Invariants: headers for unsupported features are rejected, never dropped: a client that asked for encryption
 must not believe it got it.
 Source: AWS PutObject, GetObject; "User-defined object metadata" (2 KiB, lower-case names).
 """
@@ -62,11 +62,11 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
     size = 0
     for name, value in headers.items():
         if name.startswith(_USER_PREFIX):
-            text = _clean(name, value)
+            text = _check_value(name, value)
             user[name[len(_USER_PREFIX) :]] = text
             size += len(name) - len(_USER_PREFIX) + len(text.encode())
         elif name in _SYSTEM:
-            system[name] = _clean(name, value)
+            system[name] = _check_value(name, value)
     if size > USER_METADATA_BYTES_MAX:
         raise InvalidArgument(
             "s3.metadata_too_large",
@@ -84,12 +84,14 @@ def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:
         parts = [part for part in encoding.split(",") if part.strip().lower() != "aws-chunked"]
         stored_encoding = ",".join(parts).strip()
         if stored_encoding:
-            system["content-encoding"] = _clean("content-encoding", stored_encoding)
+            system["content-encoding"] = _check_value("content-encoding", stored_encoding)
     content_type = headers.get("content-type")
     if not (content_type or system or user):
         return DEFAULT
     return ObjectHeaders(
-        content_type=_clean("content-type", content_type) if content_type else _DEFAULT_TYPE, system=system, user=user
+        content_type=_check_value("content-type", content_type) if content_type else _DEFAULT_TYPE,
+        system=system,
+        user=user,
     )
 
 
@@ -131,7 +133,7 @@ def response_overrides(query: Mapping[str, str]) -> dict[str, str]:
     """Returns the headers set by a GET's response-* parameters. Raises InvalidArgument s3.invalid_argument."""
     if not query:
         return {}
-    return {header: _clean(name, query[name]) for name, header in _RESPONSE_OVERRIDES.items() if name in query}
+    return {header: _check_value(name, query[name]) for name, header in _RESPONSE_OVERRIDES.items() if name in query}
 
 
 _CANONICAL = {
@@ -143,7 +145,7 @@ _CANONICAL = {
 }
 
 
-def _clean(name: str, value: str) -> str:
+def _check_value(name: str, value: str) -> str:
     """Strips a value and checks that it is UTF-8 and fits one header line. Raises InvalidArgument."""
     text = value.strip()
     try:

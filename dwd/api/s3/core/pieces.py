@@ -39,7 +39,7 @@ class Pieces:
                 continue
             self.size += len(event.data)
             if len(event.data) < SMALL_BYTES:
-                self._gather(event.data)
+                self._coalesce(event.data)
             else:
                 self._events.append(event)
                 self._last_start = -1
@@ -58,7 +58,7 @@ class Pieces:
         self._events.appendleft(ChunkData(data))
         self.size += len(data)
 
-    def _gather(self, data: memoryview) -> None:
+    def _coalesce(self, data: memoryview) -> None:
         if self._filled + len(data) > len(self._buffer):
             # Existing pieces keep the old buffer alive.
             self._buffer, self._filled, self._last_start = memoryview(bytearray(POCKET_BYTES)), 0, -1

@@ -1,5 +1,6 @@
-"""AWS Signature Version 2 in the query: presigned URLs as boto3, awscli and s3cmd still make them by default for
-us-east-1 and other old regions. Nothing else of version 2 is offered.
+"""Verifies presigned URLs of AWS Signature Version 2. No other Signature Version 2 request is handled here.
+
+boto3, awscli and s3cmd still create such URLs by default for us-east-1 and other old regions.
 
 Invariants: the method, path, x-amz-* headers, Content-Type, Content-MD5 and every parameter that changes the meaning
 are signed. There is no signing key here, so chunk signatures cannot be checked and are refused by the Verifier.

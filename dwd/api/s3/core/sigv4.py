@@ -64,7 +64,7 @@ def is_signed(head: RequestHead) -> bool:
 
 
 def read_claim(head: RequestHead, *, now_seconds: int, region: str | None, sts_payload: str = "") -> Claim:
-    """Returns the claim of a signed request, with its form and times checked. Without `region`, any is accepted.
+    """Parses a signed request's credentials and checks their format and times. `region=None` accepts any region.
 
     A request to STS does not state the hash of its body, so the caller passes that.
 

@@ -1,6 +1,6 @@
 """Answers MinIO's health probes, and refuses its admin API in the form that `mc admin` displays.
 
-A bucket may be named minio. So only unsigned requests count as probes, and only those of admin clients as admin calls.
+A bucket may be named minio. So only unsigned requests count as probes, and only admin clients' requests as admin calls.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Adds metadata and tags to listings with `metadata=true`, which mc sends for several of its commands.
 
-Invariants: the right to list reveals neither. Each object is authorized and recorded as a HeadObject would be.
+Invariants: list permission alone reveals no metadata or tags. Each object is authorized and audited as in HeadObject.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def wants_metadata(head: RequestHead) -> bool:
 async def read_metadata(
     exchange: Exchange, listed: Sequence[ObjectInfo], *, by_version: bool = False
 ) -> dict[tuple[str, str], str]:
-    """Returns XML elements by key and version. Objects that have changed since, or need a customer key, have none."""
+    """Returns metadata XML by key and version. Skips objects that changed since the listing or need an SSE-C key."""
     elements: dict[tuple[str, str], str] = {}
     caller, bucket, deadline = exchange.caller, exchange.head.bucket, exchange.deadline()
 
@@ -41,7 +41,7 @@ async def read_metadata(
             if info.etag != entry.etag:
                 return
             async with exchange.part(Effect.READ, bucket, key, version):
-                metadata = _write_metadata(info.headers)
+                metadata = _render_metadata(info.headers)
             elements[key, entry.version] = metadata
             if info.headers.tags:
                 action = Action.GET_OBJECT_TAGGING
@@ -54,7 +54,7 @@ async def read_metadata(
     return elements
 
 
-def _write_metadata(headers: ObjectHeaders) -> str:
+def _render_metadata(headers: ObjectHeaders) -> str:
     """Renders UserMetadata. Invalid XML element names are skipped, since they would break the whole listing."""
     user = {"X-Amz-Meta-" + "-".join(map(str.capitalize, name.split("-"))): text for name, text in headers.user.items()}
     fields = {"content-type": headers.content_type, **headers.system, **user}

@@ -67,7 +67,7 @@ async def handle_put_lifecycle(exchange: Exchange) -> Reply:
 
 
 async def handle_delete_lifecycle(exchange: Exchange) -> Reply:
-    """Succeeds whether or not there were rules."""
+    """Handles DeleteBucketLifecycle, which succeeds whether or not there were rules."""
     await exchange.keep_document(LIFECYCLE, b"")
     return Reply(status=204)
 

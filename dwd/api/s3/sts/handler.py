@@ -1,4 +1,4 @@
-"""Answers STS requests. They arrive unauthenticated, because a signature covers the body, and some have none."""
+"""Answers STS requests. They are authenticated here, because the signature covers the body, and some are unsigned."""
 
 from __future__ import annotations
 
