@@ -30,7 +30,7 @@ EXAMPLE = (
 
 @frozen
 class CopySpec:
-    """A copy between this machine and a bucket. `key` is a prefix if it is `recursive`."""
+    """A copy between this machine and a bucket. `upward` means an upload. With `recursive`, `key` is a prefix."""
 
     local: Path
     bucket: str
@@ -72,8 +72,8 @@ def cp(
         with admin(context) as client:
             run_job(client, sink, "bucket.copy", arguments, flags)
         return
-    place = source_location or target_location
-    if place is None:
+    location = source_location or target_location
+    if location is None:
         raise InvalidArgument(
             "dwctl.cp_no_bucket",
             "neither the source nor the target is a bucket",
@@ -89,8 +89,8 @@ def cp(
     local = Path(source if upward else target)
     spec = CopySpec(
         local=local,
-        bucket=place[0],
-        key=place[1],
+        bucket=location[0],
+        key=location[1],
         upward=upward,
         recursive=recursive,
         dry_run=flags.dry_run,

@@ -21,7 +21,7 @@ ROWS_APART = 7
 
 
 def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, coloured: bool) -> list[Line]:
-    """Draws the series with the highest peaks. Without colors, each gets a plot of its own."""
+    """Draws the series with the highest peaks. Without colors, each series gets a separate plot."""
     result, times = reply.results[0], (reply.start_unix_ms, reply.end_unix_ms)
     highest = sorted(result.series, key=lambda series: -max(point.value for point in series.points))[: len(STYLES)]
     shown = sorted(highest, key=lambda series: natural(series_name(series.labels)))

@@ -52,7 +52,7 @@ class Printer:
         """Finishes the output. It is called only if the result is complete."""
 
     def break_off(self) -> None:
-        """Leaves partial output malformed, so that consumers that ignore the exit code still notice the failure."""
+        """Aborts the output and leaves it malformed, so that consumers that ignore the exit code notice the failure."""
         if self._begun and not sys.stdout.isatty():
             print_exact(self._broken_end, end="")
 
