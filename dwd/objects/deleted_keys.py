@@ -1,6 +1,6 @@
 """Stores the encryption keys of deleted buckets as record secrets, so that keyring rotation covers them.
 
-`dwd.features.backup.capture.deleted_buckets` decides for how long.
+`dwd.features.backup.capture.deleted_buckets` decides how long the keys are retained.
 """
 
 from __future__ import annotations

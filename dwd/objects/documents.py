@@ -28,7 +28,7 @@ from dwd.objects.strong_settings import incompatible_setting
 from dwd.objects.values import Caller
 
 MIGRATION = "migration"
-"""How far `dwctl migrate` has come with a bucket. Only the admin API offers it."""
+"""The document kind that records the progress of `dwctl migrate` on a bucket. Only the admin API exposes it."""
 WEBSITE_VERSION = 19
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
 """The minimum control group version for each document kind that older nodes would ignore."""
@@ -71,7 +71,7 @@ _REMOVALS = {**WRITES, "website": Action.DELETE_BUCKET_WEBSITE}
 
 
 async def document(context: Context, caller: Caller, bucket: str, kind: str, *, deadline: float) -> bytes:
-    """Reads the document from the control group. It is empty if there is none."""
+    """Checks access and reads the document from the control group. Returns empty bytes if there is none."""
     row = await bucket_for(context, caller, READS[kind], bucket, deadline=deadline)
     return await kept_document(context, row.name, kind, deadline=deadline)
 

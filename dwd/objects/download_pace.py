@@ -12,9 +12,9 @@ from contextvars import ContextVar
 from dwd.base.units import KIB, MIB
 
 PACED_BYTES_MIN = 64 * KIB
-"""One page of a fragment, and one encrypted record."""
+"""The size of one page of a fragment, and of one encrypted record."""
 PACED_BYTES_MAX = 256 * KIB
-"""One compressed frame."""
+"""The size of one compressed frame."""
 FAST_BYTES_PER_SECOND = MIB
 
 
@@ -25,7 +25,7 @@ class DownloadPace:
 
     def __init__(self) -> None:
         self.span_bytes = 0
-        """The most to fetch next, or 0 if the download is not paced."""
+        """The maximum size of the next fetch, or 0 if the download is not paced."""
         self.is_slow = self.has_reader = False
         self.on_change: Callable[[], object] = bool
         self._sent_bytes, self._waited_seconds = 0, 0.0
@@ -51,7 +51,10 @@ class DownloadPace:
         return bytes([self.is_slow, self.span_bytes // PACED_BYTES_MIN])
 
     def adopt(self, encoded: bytes) -> None:
-        """Follows a worker's pace. A worker starts out pacing, which must not narrow a read that is not paced."""
+        """Applies the pace that a gateway worker sent.
+
+        A worker starts out paced, so an unpaced read ignores the update unless the client is slow.
+        """
         is_slow, pages = encoded
         if is_slow or self.span_bytes:
             self.set_slow(is_slow=bool(is_slow))

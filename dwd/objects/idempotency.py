@@ -28,7 +28,7 @@ def once_for(caller: Caller, idempotency_key: str, row: BucketRow, key: str, *re
 
 
 async def first_receipt(proposing: Awaitable[Receipt]) -> Receipt:
-    """Returns the receipt of the command, or of an earlier one of the same request."""
+    """Awaits a proposal and returns its receipt. For a retried request, returns the original command's receipt."""
     try:
         return await proposing
     except DwError as error:

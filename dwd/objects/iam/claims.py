@@ -17,7 +17,7 @@ EMAIL_CLAIMS = ("email", "email_verified", "xms_edov")
 def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
     """Returns the values of a claim, or of a path such as `realm_access.roles`, as text.
 
-    Objects, texts that no policy could compare, and an email address that is not verified have none.
+    Omits JSON objects, strings that no policy could compare, and an unverified email address.
     """
     if name == "email" and claims.get("email_verified", claims.get("xms_edov")) not in (True, "true", "True", "1"):
         return ()

@@ -142,7 +142,7 @@ class SessionIssuer:
 
 
 async def sealing_key(meta: MetaClient, keyring: Keyring, deadline: float) -> AccessKey:
-    """Returns a key that seals session tokens. Nodes that find none at the same moment create one each."""
+    """Returns a key that encrypts session tokens, creating it if needed. Nodes that race may each create a key."""
     keys = (await meta.read(ListAccessKeys(user=STS_USER), deadline=deadline)).keys
     if enabled_keys := [row for row in keys if row.standing is Standing.ENABLED]:
         secret = decrypt_secret(keyring.for_purpose(PURPOSE), enabled_keys[0].access_key, enabled_keys[0].sealed_secret)

@@ -11,7 +11,7 @@ from dwd.objects.settings import MINIO_COMPATIBLE
 def is_placeholder_role(view: ControlView, user: str, role_arn: str) -> bool:
     """Returns whether AssumeRole ignores the ARN, and issues a session with the user's own rights.
 
-    A user who has been given a role means a real one, and a typo must not give the session wider rights.
+    The ARN is never ignored for a user who has a role, because a typo must not give the session wider rights.
     """
     attributes = view.iam(Entity.USER, user)
     if Entity.ROLE.among(attributes) or not (MINIO_USER in attributes or MINIO_COMPATIBLE.of(view.topology())):

@@ -1,7 +1,7 @@
-"""Chooses the groups that a session keeps when all of them do not fit into its token.
+"""Chooses which groups a session keeps when its token is too small for all of them.
 
-Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for all. The session lists the
-conditions for which that is known, and any other refuses the request (`Condition.holds`).
+Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for the full list. The session
+lists the conditions for which this was verified. Any other such condition denies the request (`Condition.holds`).
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class GroupSelector:
 
 
 def _find_conditions(policy: Policy) -> dict[str, Condition]:
-    """Leaves out conditions with variables, because what they match depends on the request."""
+    """Returns the conditions on `jwt:groups` by digest. Omits conditions with variables, which vary by request."""
     return {
         condition.compute_digest(): condition
         for statement in policy.statements

@@ -1,4 +1,4 @@
-"""Seals and opens session tokens. A token holds all that is known of its session, so issuing one stores nothing.
+"""Encrypts and decrypts session tokens. A token holds its whole session, so the cluster stores nothing per session.
 
     token = base64url(format: 1 byte | id of the sealing key: 20 | salt: 16 | AES-256-GCM of the deflated JSON)
 
@@ -37,10 +37,10 @@ _REDUCED_FORMAT = b"\x02"
 """Marks a session that lacks some of its groups, so that dwd 1.2 refuses it."""
 _SALT_BYTES = 16
 _PLAIN_BYTES_MAX = MIB
-"""More than a request to STS can carry."""
+"""The limit on a decompressed session. It exceeds what an STS request can carry."""
 _HEAD_BYTES = len(_FORMAT) + ID_CHARS + _SALT_BYTES
 _NONCE = bytes(12)
-"""It can be fixed, because no key is used twice."""
+"""The nonce can be fixed, because no key is used twice."""
 
 
 @frozen
@@ -59,7 +59,7 @@ class Session:
     provider: str = ""
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
     issued_unix_ms: int = 0
-    """It is 0 in sessions that dwd 1.2 has issued."""
+    """When the session was issued, or 0 if dwd 1.2 issued it."""
 
     @property
     def web_identity(self) -> str:
@@ -83,6 +83,8 @@ class SessionRequest:
 
 @frozen
 class Issued:
+    """A newly issued session, with its access key id and token."""
+
     access_key: str
     token: str = field(repr=False)
     session: Session

@@ -25,7 +25,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
 MOVED_BYTES_MAX = 512 * 1024
-"""The most header bytes in one command."""
+"""The maximum total size of the headers in one command."""
 
 _ACTIONS = metrics.counter(
     "dwd.lifecycle.actions",

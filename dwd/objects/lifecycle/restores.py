@@ -48,7 +48,7 @@ class RestoreWorker:
         query = DueRestores(before_unix_ms=now_ms, limit=PAGE)
         page = await self._meta.read_group(group, query, deadline=self._new_deadline())
         for restore in page.restored:
-            await self._end(group, restore, now_ms)
+            await self._expire_restore(group, restore, now_ms)
         if not page.restored:
             self._idle_groups.note(
                 group, position, until=self._clock.monotonic() + self._compute_wait_seconds(page.next_unix_ms, now_ms)
@@ -58,22 +58,22 @@ class RestoreWorker:
     def _compute_wait_seconds(self, next_unix_ms: int, now_ms: int) -> float:
         return min(LOOK_SECONDS_MAX, (next_unix_ms - now_ms) / 1_000) if next_unix_ms else float("inf")
 
-    async def _end(self, group: GroupId, one: Restored, now_ms: int) -> None:
+    async def _expire_restore(self, group: GroupId, restore: Restored, now_ms: int) -> None:
         """Expires a restored copy unless it has been extended. A concurrently changed version is retried in the next
         round.
         """
-        bucket = self._meta.view.bucket(one.bucket)
-        query = HeadObject(bucket=one.bucket, key=one.key, version=one.version)
+        bucket = self._meta.view.bucket(restore.bucket)
+        query = HeadObject(bucket=restore.bucket, key=restore.key, version=restore.version)
         row = (await self._meta.read_group(group, query, deadline=self._new_deadline())).object
         until_ms = 0 if row is None or row.marker else decode_more(row.headers).restored_until_ms
         if until_ms > now_ms:
             return
-        deferred = one.until_unix_ms < 0 and row and not row.marker and decode_more(row.headers).storage_class
+        deferred = restore.until_unix_ms < 0 and row and not row.marker and decode_more(row.headers).storage_class
         if bucket is None or row is None or not (until_ms or deferred):
-            placeholder = Moved(key=one.key, version=one.version, seen=LogIndex(0), headers=b"")
+            placeholder = Moved(key=restore.key, version=restore.version, seen=LogIndex(0), headers=b"")
             command = RestoreVersion(
-                bucket=one.bucket,
-                key=one.key,
+                bucket=restore.bucket,
+                key=restore.key,
                 bucket_epoch=0,
                 version=placeholder,
                 storage_class=STANDARD,

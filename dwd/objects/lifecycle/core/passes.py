@@ -29,7 +29,7 @@ class Part(Enum):
     SINGLE = "single"
     """Objects that have no other versions."""
     KEPT = "kept"
-    """Versions and delete markers of keys that have them."""
+    """The versions and delete markers of versioned keys."""
     UPLOADS = "uploads"
 
 
@@ -68,7 +68,7 @@ class Pass:
 
 
 def decode_pass(encoded: bytes) -> Pass | None:
-    """Returns None if there is no pass or this daemon cannot read it. The pass then starts over."""
+    """Decodes a stored cursor. Returns None if it is empty or unreadable, and the pass then starts over."""
     try:
         return Pass(**json.loads(encoded)) if encoded else None
     except (ValueError, TypeError):
