@@ -23,7 +23,7 @@ LIGHT_ROWS_A_PIECE = 256
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:
     """Returns one page of at most LIST_PAGE_MAX items."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET, request.bucket, deadline=deadline)
-    away = await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
+    unavailable = await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
     query = ListObjects(
         bucket=request.bucket,
         prefix=request.prefix,
@@ -32,9 +32,9 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_objects(query, deadline=deadline)
-    if away:
+    if unavailable:
         covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after)
-        require_listable(away, prefixes=covered, last=answer.next_after if answer.truncated else None)
+        require_listable(unavailable, prefixes=covered, last=answer.next_after if answer.truncated else None)
     batch_size = (
         ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
     )

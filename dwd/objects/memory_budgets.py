@@ -29,13 +29,13 @@ HELD_BYTES_MAX = 96 * MIB
 NARROW_BYTES = 128 * KIB
 """A download may fetch this much even without budget, so slow clients cost little and block nobody."""
 SPARE_SHARE = 8
-"""A download may have an eighth of what is free, however many others there are."""
+"""A download may always use an eighth of the free budget, however many other downloads there are."""
 WAIT_SECONDS_MAX = 0.1
 """After waiting this long for budget, a download goes on with NARROW_BYTES."""
 SHARED_LISTS_MAX = 32
 TIER_FIRST_BYTES = 512 * KIB
 TIER_SPAN_SECONDS = 4.0
-"""Spans from a remote tier are sized to arrive within this time, because the client hears nothing meanwhile."""
+"""Spans from a remote tier are sized to arrive within this time, because the client gets no data meanwhile."""
 
 
 class MemoryBudgets:
@@ -105,14 +105,14 @@ class DownloadBudget:
         return self.budget.free >= self.span_bytes()
 
     def may_read_ahead(self) -> bool:
-        """Returns whether half of the budget is free. Downloads that hold more already keep the devices busy."""
+        """Returns whether half of the budget is free. Beyond that, the downloads already keep the devices busy."""
         return self.has_spare(0) and self.has_room()
 
     def has_spare(self, size: int) -> bool:
         return self.budget.free - size >= self.budget.limit // 2
 
     def take_spare(self, size: int) -> Lease | None:
-        """Reserves memory for a slow client or a distant source, if that leaves half of the budget to the others."""
+        """Reserves memory for a slow client or a remote source. Returns None unless half of the budget stays free."""
         return self.budget.take_now(size) if self.has_spare(size) else None
 
     async def take(self, size: int, *, line: Hashable) -> Lease | None:

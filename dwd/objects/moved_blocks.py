@@ -14,7 +14,7 @@ _ANY_TIME = Stamp((1 << 63) - 1)
 
 
 async def find_moved(meta: MetaClient, row: ObjectRow, placed: PlacedBlock, deadline: float) -> PlacedBlock | None:
-    """Returns where the same bytes are now, or None if no other place is known."""
+    """Returns the block's new location, or None if no other location is known."""
     try:
         current = await _find_in_object(meta, row, placed, deadline) or await _find_by_id(meta, placed, deadline)
     except DwError:

@@ -39,7 +39,7 @@ class DueUpload:
 
 @frozen
 class Page:
-    """The actions due in the scanned rows, and where the pass continues."""
+    """The actions due in the scanned rows. `behind` is the cursor from which the pass continues."""
 
     versions: tuple[DueVersion, ...] = ()
     uploads: tuple[DueUpload, ...] = ()
@@ -57,7 +57,7 @@ class Scanner:
     calendar: Calendar
 
     async def look(self, group: GroupId, at: Pass, *, deadline: float) -> Page:
-        """Returns the next page of the pass over this shard."""
+        """Scans the next page of this shard from the cursor `at`, and returns the actions that are due."""
         ranges = stretches(self.rules, at.as_of_ms, self.calendar)
         if at.stretch >= len(ranges):
             return Page(behind=at.next_stretch(len(ranges)))

@@ -49,7 +49,7 @@ _log = structlog.get_logger("dwd.lifecycle")
 
 @frozen
 class Ruled:
-    """A bucket with its rules, and their digest."""
+    """A bucket with its lifecycle rules and their digest."""
 
     row: BucketRow
     rules: Rules

@@ -22,7 +22,7 @@ KIND = "notifying.room"
 RESERVES = 2
 """Outboxes leave this multiple of the disk reserve free: audited requests fail once only the reserve is left."""
 DISK_BYTES_PER_BYTE = 2
-"""Allows for pages of SQLite that are partly empty."""
+"""The disk bytes needed per byte of events, allowing for partly empty SQLite pages."""
 STEP_BYTES = 16 * MIB
 TOLERANCE = 0.25
 """A smaller change in free space is not worth an entry in the control group's log."""

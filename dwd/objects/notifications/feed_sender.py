@@ -1,6 +1,6 @@
 """Sends events to one webhook from the change feed, which covers the time before a shard has an outbox.
 
-It has a cursor in the change feed of each shard, as release 1.1 has. The feed keeps only the latest state of a key, and
+As in release 1.1, the webhook has a cursor in each shard's feed. The feed keeps only the latest state of a key, and
 nothing about requests.
 """
 
@@ -53,7 +53,7 @@ class _FeedCursor:
     kept_at: float
     """When the index `kept` was saved in the shard, on the monotonic clock."""
     settled: LogIndex | None = None
-    """The index that was applied here when nothing was left to send."""
+    """The locally applied log index at the last time that nothing was left to send."""
     gaps: bool = False
     """Whether undelivered deletions have expired from the feed."""
 
@@ -137,16 +137,16 @@ class FeedSender:
         details = Details(event, rule_ids, "" if row is None else row.owner, change.version, change.size, change.etag)
         return ObjectEvent(change.bucket, change.key, change.changed, change.stamp, details)
 
-    async def _read_changes(self, group: GroupId, place: _FeedCursor) -> ChangesAnswer:
+    async def _read_changes(self, group: GroupId, cursor: _FeedCursor) -> ChangesAnswer:
         """Reads the changes after the cursor. Writes are always available; deletions are forgotten after a day."""
         try:
-            return await self._query_changes(group, place)
+            return await self._query_changes(group, cursor)
         except Conflict as error:
-            if error.code != "meta.feed_truncated" or place.gaps:
+            if error.code != "meta.feed_truncated" or cursor.gaps:
                 raise
             _log.error("webhook was unreachable for too long: it will miss old deletions", remote=self._remote)
-            place.gaps = True
-            return await self._query_changes(group, place)
+            cursor.gaps = True
+            return await self._query_changes(group, cursor)
 
     async def _query_changes(self, group: GroupId, cursor: _FeedCursor) -> ChangesAnswer:
         query = ChangesPage(after=cursor.index, limit=PAGE, gaps=cursor.gaps)

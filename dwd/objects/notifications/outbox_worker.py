@@ -1,6 +1,6 @@
 """Enforces outbox size limits in the shards that this node leads, and syncs their notification rules.
 
-A request that changes rules gives them to the shards itself. This worker does it after an upgrade or a restore, and
+A request that changes rules sends them to the shards itself. This worker does so after an upgrade or a restore, and
 after a request that failed halfway.
 """
 
@@ -33,7 +33,7 @@ from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
 OUTBOX_BYTES_MIN = 16 * MIB
-"""A full disk lowers the bound no further, so that webhooks which keep up lose nothing."""
+"""The lowest size limit that a full disk can impose on an outbox, so that webhooks that keep up lose nothing."""
 LOOK_SECONDS, REST_SECONDS = 2.0, 60.0
 BUCKETS_A_PIECE = 50
 
@@ -74,7 +74,7 @@ class OutboxWorker:
         self.idle_seconds = REST_SECONDS
 
     async def export(self) -> None:
-        """Feeds the gauges until it is cancelled."""
+        """Publishes the gauges until the task is canceled."""
         with ExitStack() as stack:
             stack.callback(_BACKLOG.watch(lambda: self.backlog))
             stack.callback(_FULLNESS.watch(lambda: self.fullness))

@@ -21,7 +21,7 @@ _log = structlog.get_logger("dwd.notifying")
 
 
 class Outboxes:
-    """Asks a shard for its queues only when it has changed, so that idle shards can hibernate."""
+    """Caches each shard's event queues until the shard changes, so that idle shards can hibernate."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock

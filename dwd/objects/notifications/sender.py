@@ -29,7 +29,7 @@ from dwd.runtime.delivery import Destination
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
 MESSAGE_EVENTS_MAX = 200
 TURN_SECONDS = 5.0
-"""The longest turn of one webhook. A slow one gets the rest of its queues in its next turn."""
+"""The time limit of one delivery round for a webhook. The remaining queues are sent in the next round."""
 SMALLER_SECONDS = 300.0
 """How long smaller messages are sent after an HTTP 413 response."""
 SKEW_MS_MAX = 60_000
@@ -44,7 +44,7 @@ Queue = tuple[GroupId, str]
 """A shard and a bucket."""
 
 _FEED = ""
-"""Stands for the change feed among the buckets of a shard."""
+"""The placeholder bucket name that represents a shard's change feed in a `Queue`."""
 _log = structlog.get_logger("dwd.notifying")
 
 
@@ -72,7 +72,7 @@ class Sender:
         self._message_events, self._smaller_until = MESSAGE_EVENTS_MAX, 0.0
         self._pauses: dict[Queue, WebhookDestination] = {}
         self.refusal: Unavailable | None = None
-        """The last error that paused only one queue, while any is paused."""
+        """The last error that paused a single queue, or None if no queue is paused."""
         self._last: Queue = (GroupId(0), _FEED)
 
     async def send(
@@ -100,7 +100,7 @@ class Sender:
     async def discard_unwanted(self, queues: Collection[Queue], *, remote_exists: bool) -> None:
         """Empties a failing webhook's queues if their bucket's rules no longer use it.
 
-        The events of a deleted bucket stay as long as the remote does, also when its name is used again.
+        The events of a deleted bucket are kept while the remote exists, even if the bucket's name is reused.
         """
         for group, bucket in queues:
             if await self._is_wanted(group, bucket, remote_exists=remote_exists):

@@ -15,7 +15,7 @@ from dwd.objects.core.names import version_name
 from dwd.objects.s3protocol.dates import iso_date
 
 SERVICE = "s3.amazonaws.com"
-"""Stands for the principal and the address where no request caused the event. Parsers of AWS's events expect it."""
+"""The principal and source address of events that no request caused. Parsers of AWS events expect this value."""
 
 _VERSION_2_1_EVENTS = ("ObjectCreated:", "ObjectRemoved:", Event.RESTORE_BEGUN, Event.RESTORED)
 _REMOVALS = ("ObjectRemoved:", "LifecycleExpiration:")
