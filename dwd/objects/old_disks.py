@@ -14,7 +14,7 @@ BEHIND = "region-behind"
 
 
 def old_disks(own: Region, peer: Region) -> Unavailable:
-    """Returns the refusal of a region that is catching up with the peer."""
+    """Returns the error for requests that arrive while this region is catching up with the peer."""
     return Unavailable(
         "geo.old_disks",
         f"region {own.name} was started with outdated disks and is catching up with region {peer.name}",

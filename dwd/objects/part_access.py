@@ -1,7 +1,7 @@
 """Authorizes the parts and the completion of a multipart upload.
 
-Clients name the encryption only when they begin an upload, and the upload keeps the result but not the headers. So a
-later request is allowed if policies allow some set of headers that gives the upload's encryption.
+Clients send encryption headers only when they create an upload, and the upload stores its encryption but not those
+headers. A later request is therefore allowed if the policies allow any set of headers that selects that encryption.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller
 
 KEY_IDS_MAX = 32
-"""The most spellings of a key's ID that one request tries."""
+"""The maximum number of spellings of a KMS key ID that are checked for one request."""
 _ALGORITHM = "s3:x-amz-server-side-encryption"
 _KEY_ID, _CUSTOMER = f"{_ALGORITHM}-aws-kms-key-id", f"{_ALGORITHM}-customer-algorithm"
 _NO_HEADERS: Said = {_ALGORITHM: (), _KEY_ID: (), _CUSTOMER: ()}
@@ -55,7 +55,7 @@ async def authorize_part(
 
 
 def _list_headers(encryption: Encryption, default: Encryption, key_ids: list[str]) -> Iterator[Said]:
-    """Yields the ways to ask for the encryption. `key_ids` show how the policies spell the ARNs of keys."""
+    """Yields each set of headers that requests this encryption. `key_ids` are the key ARNs as policies spell them."""
     if encryption.mode is EncryptionMode.CLUSTER:
         yield {_ALGORITHM: ("AES256",)}
     elif encryption.mode is EncryptionMode.CUSTOMER_KEY:

@@ -168,7 +168,7 @@ class Objects(Uploads, Protocol):
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
         """Keeps the whole bucket in this region, and replicates what the rules select to others.
 
-        Without rules, a bucket that lists no regions stays in all. Raises InvalidArgument geo.no_federation or
+        Without rules, a bucket that lists no regions stays in all regions. Raises InvalidArgument geo.no_federation or
         geo.invalid_region.
         """
         ...

@@ -91,7 +91,7 @@ async def put(
 
 
 async def _renew_majority(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
-    """Asks the other regions again after a slow body, which has used up the deadline of the first round."""
+    """Contacts a majority of regions again, because a slow body has used up the first attempt's deadline."""
     try:
         return await begin_write(context, caller, target.row, target.key, blind=True, deadline=upload.deadline)
     except BaseException:

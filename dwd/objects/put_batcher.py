@@ -80,7 +80,7 @@ class _Batch:
 
 
 class PutBatcher:
-    """Writes the objects of up to `object_bytes_max` for one gateway."""
+    """Batches one gateway's puts of up to `object_bytes_max` bytes into shared blocks."""
 
     def __init__(self, blocks: BlockStore, tasks: Tasks, object_bytes_max: int) -> None:
         self.object_bytes_max = object_bytes_max
@@ -104,7 +104,7 @@ class PutBatcher:
             self._on_batch_written(batch_key)
 
     def give_up(self, seat: BatchEntry) -> None:
-        """Notes that no command will ever refer to the entry. Giving up the last one discards the block."""
+        """Records that no command will ever refer to the entry. Releasing the last entry discards the block."""
         seat.taken.discard(seat.start)
         if not seat.taken:
             self._blocks.discard((seat.stored,))

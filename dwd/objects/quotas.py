@@ -72,7 +72,7 @@ class Quotas:
         self._map_epoch = 0
         """Usage is cached by shard, so it is valid only for this shard map epoch."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
-        """Is set later to `dwd.regions.replication.remote_usage.RemoteUsage.abroad`, which is built after this."""
+        """Fetches usage in other regions. Set later to `dwd.regions.replication.remote_usage.RemoteUsage.abroad`."""
 
     async def room_for(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
@@ -103,7 +103,10 @@ class Quotas:
         return Room(bytes=min(budget.bytes for budget in budgets), objects=min(budget.objects for budget in budgets))
 
     def explain(self, error: PermissionDenied, row: BucketRow) -> PermissionDenied:
-        """Names conflict records in a quota's refusal, since no listing shows them. S3 clients see only the message."""
+        """Adds the size of conflict records to a quota error, because no listing shows them.
+
+        The size goes into the message, which is all that S3 clients see.
+        """
         view, size = self._meta.view, 0
         for holder in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
             if holder in self._usage_cache and (view.quota(*holder).bytes or view.federal_quota(*holder).bytes):
@@ -141,7 +144,7 @@ class Quotas:
         now = self._clock.monotonic()
         if cached.looking.locked() and now < cached.until + OLD_SECONDS:
             return cached
-        with suppress(TimeoutError):  # the write itself fails then, for its deadline is over
+        with suppress(TimeoutError):  # the write itself then fails, because its deadline has passed
             async with asyncio.timeout(deadline - now) as waiting, cached.looking:
                 waiting.reschedule(None)
                 began = self._clock.monotonic()
@@ -151,14 +154,14 @@ class Quotas:
                     cached.until = now + max(FRESH_SECONDS, REST_SHARE * (now - began))
         return cached
 
-    async def _refresh_usage(self, known: _CachedUsage, holder: Holder, name: str, deadline: float) -> None:
+    async def _refresh_usage(self, cached: _CachedUsage, holder: Holder, name: str, deadline: float) -> None:
         """Queries all shards concurrently. A shard that fails keeps its previous usage."""
 
         async def read_shard_usage(group: GroupId, names: Sequence[str]) -> dict[str, Usage]:
             try:
                 return {usage.bucket: usage for usage in await usage_in(self._meta, group, names, deadline=deadline)}
             except DwError:
-                return known.held.get(group, {})
+                return cached.held.get(group, {})
 
         buckets = [name] if holder is Holder.BUCKET else await buckets_of(self._meta, name)
         buckets_by_shard = by_shard(self._meta, buckets)
@@ -168,15 +171,17 @@ class Quotas:
                 *(self._count_conflict_bytes(group, names, deadline) for group, names in buckets_by_shard.items())
             ),
         )
-        known.conflict_bytes = sum(conflicts)
-        known.held = dict(zip(buckets_by_shard, answers, strict=True))
-        known.bytes = sum(usage.bytes for answer in answers for usage in answer.values())
-        known.objects = sum(usage.objects for answer in answers for usage in answer.values())
-        known.packed = sum(usage.packed for answer in answers for usage in answer.values())
+        cached.conflict_bytes = sum(conflicts)
+        cached.held = dict(zip(buckets_by_shard, answers, strict=True))
+        cached.bytes = sum(usage.bytes for answer in answers for usage in answer.values())
+        cached.objects = sum(usage.objects for answer in answers for usage in answer.values())
+        cached.packed = sum(usage.packed for answer in answers for usage in answer.values())
         if self.abroad is not None and self._meta.view.federal_quota(holder, name) is not NO_QUOTA:
             with suppress(DwError):
                 remote = (await self.abroad(buckets, deadline)).items()
-                known.abroad = {bucket: last for bucket, usage in remote if (last := usage or known.abroad.get(bucket))}
+                cached.abroad = {
+                    bucket: last for bucket, usage in remote if (last := usage or cached.abroad.get(bucket))
+                }
 
     async def _count_conflict_bytes(self, group: GroupId, buckets: Sequence[str], deadline: float) -> int:
         """Returns the size of the buckets' conflict records in one shard.

@@ -52,7 +52,7 @@ from dwd.runtime.files import Buffer
 T = TypeVar("T")
 
 OUTAGE_STEPS = 10
-"""A read that began waits this many times STEP_SECONDS for a partition or pause to end."""
+"""Once a read has sent data, it waits this many times STEP_SECONDS for a network partition or pause to end."""
 SPANS_MAX = 2
 """One reader holds the span being sent and the next one."""
 AGAIN_SECONDS_MIN = 0.05
@@ -143,7 +143,7 @@ class Reader:
     """An opened object. `chunks` yields verified bytes of `range` in order, and pins their blocks meanwhile."""
 
     _last_moved: PlacedBlock | None = None
-    """Saves the later spans of a moved block from looking for it again."""
+    """The new location of the last moved block, cached so that its later spans need no lookup."""
 
     def __init__(
         self,
@@ -202,21 +202,21 @@ class Reader:
         return self._info.checksum if self._checksum is None and whole else self._checksum
 
     def within(self, wanted: ByteRange) -> Reader:
-        """See ObjectReader."""
+        """Returns a reader for a subrange of the same version."""
         blocks = self._answer.blocks
         first = bisect_right(blocks, wanted.start, key=lambda placed: placed.end)
         answer = replace(self._answer, blocks=blocks[first:])
         return Reader(self._context, self._row, answer, wanted, self._unsealer, replication=self._info.replication)
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """See ObjectReader."""
+        """Yields the verified data of `range` in order. See `ObjectReader`."""
         async with aclosing(self.spans()) as spans:
             async for span in spans:
                 while span:
                     yield span.pop(0)
 
     def spans(self) -> AsyncGenerator[list[Buffer], None]:
-        """See ObjectReader."""
+        """Yields the same data as `chunks`, in one list per fetch."""
         elsewhere = self._answer.inline is not None or isinstance(self._answer, RemoteAnswer)
         return self._stream_inline_or_remote() if elsewhere else self._stream_blocks()
 
@@ -241,7 +241,7 @@ class Reader:
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
     async def _stream_blocks(self) -> AsyncGenerator[list[Buffer], None]:
-        """Fetches a span while the one before it is being sent, if memory allows. A lone one needs no task."""
+        """Yields spans, prefetching the next if memory allows. A single span is fetched without a separate task."""
         held = self._context.budgets.held
         if held.slow and len(self._answer.blocks) > 1:
             self._answer = replace(self._answer, blocks=held.share_blocks(self._answer.blocks))
@@ -287,7 +287,7 @@ class Reader:
         return context.pins.open_list(query, context.meta, context.clock, context.tasks)
 
     async def _fetch(self, span: Span) -> list[Buffer]:
-        """Lets others use the span's memory while its bytes are late, but not while they wait for the client."""
+        """Fetches a span. Its memory is lent to other readers during a slow fetch, but not once the data arrives."""
         if span.lease is not None:
             span.lease.lend_after(LEND_SECONDS)
         is_tiered = is_remote_tier(span.placed.owned.stored.profile)

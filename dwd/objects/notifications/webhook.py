@@ -20,7 +20,7 @@ SECONDS = 10.0
 REACH = EgressPolicy(networks=PRIVATE)
 """Private networks are allowed, because an admin registers each remote and it is usually on site."""
 SIGNATURE = "X-Dwd-Signature-256"
-"""`sha256=` and the HMAC of the body in hex."""
+"""The header that holds `sha256=` followed by the body's HMAC in hex."""
 
 
 @frozen

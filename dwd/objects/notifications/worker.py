@@ -126,7 +126,7 @@ class NotifyWorker:
             if webhook is None:
                 raise _build_missing_error(name.partition("/")[0], min(rules) if rules else queues[0][1])
             more = await sender.send(webhook, rules, led, queues)
-        except WrongShard:  # its children have the events
+        except WrongShard:  # the shard was split; its children have the events
             return False
         except DwError as error:
             _FAILED.add(1)
