@@ -26,7 +26,7 @@ from dwd.runtime.tasks import Tasks
 SLOW_CROWD = 8
 """With this many slow downloads active, a new one is paced until it proves to be fast."""
 TIERED_BYTES = MIB
-"""The paced span of a block in a remote tier, while memory is spare. Each span there is a billed request."""
+"""The span size for paced reads from a remote tier if memory allows. Each span costs a billed request."""
 REMOTE_KEPT_BYTES = 512 * KIB
 """How much of a block from another region or a backup is kept if memory is short. The rest is fetched again."""
 REMOTE_SPANS_MAX = 8
@@ -45,7 +45,7 @@ class Span:
     """The remote tier that a client waits for, or an empty string."""
     fetching: asyncio.Task[list[Buffer]] | None = None
     tier_seconds: float | None = None
-    """How long a remote tier took to send it."""
+    """How long a remote tier took to send the span."""
 
     def end(self) -> None:
         if self.fetching is not None:
@@ -89,11 +89,11 @@ class SpanQueue:
         return not (self._pace and self._pace.span_bytes) and self._held.may_read_ahead()
 
     def may_widen(self) -> bool:
-        """Returns whether a quick remote tier is worth one more span in flight, and memory is spare for it."""
+        """Returns whether a remote tier's request window and the free memory allow one more span in flight."""
         return self._window is not None and len(self.spans) < self._window.size and self._held.has_spare(BLOCK_BYTES)
 
     def finish_first(self) -> None:
-        """Ends the span that the consumer has taken. Only this widens the window, so a stalled client holds little."""
+        """Releases the consumed span. The request window grows only here, so a stalled client holds little memory."""
         span = self.spans.popleft()
         span.end()
         if span.tier_seconds is not None and span.length >= NARROW_BYTES:
@@ -183,7 +183,7 @@ class _BlockAhead:
 
 
 class _RemoteBlocks:
-    """Fetches the blocks of one download ahead, in spare memory only, and never for a slow client."""
+    """Prefetches the blocks of one download. It uses only spare memory, and never prefetches for a slow client."""
 
     def __init__(
         self, source: RemoteSource, end: int, unsealer: Unsealer, held: DownloadBudget, pace: DownloadPace | None
@@ -191,7 +191,7 @@ class _RemoteBlocks:
         self._source, self._end, self._unsealer, self._held = source, end, unsealer, held
         self._find_end = source.find_block_end if isinstance(source, KnowsBlocks) else lambda _: None
         self._window, self._ahead = RequestWindow(most=REMOTE_SPANS_MAX), deque[_BlockAhead]()
-        self._tasks = Tasks("read ahead", lambda _name, _error: None)  # `take` raises the error in its turn
+        self._tasks = Tasks("read ahead", lambda _name, _error: None)  # `take` raises the error for that block
         self._pace = pace or DownloadPace()
         self._pace.on_change = self._drop_ahead
 

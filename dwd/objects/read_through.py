@@ -1,6 +1,6 @@
 """Read-through: serves requests for a version that only another region has.
 
-A region reads through on a miss, if the bucket enables that. While it is being seeded it always asks, because an old
+A region reads through on a miss, if the bucket enables that. During its initial copy it always does, because an old
 version may have arrived before the delete marker that hides it.
 """
 
@@ -35,7 +35,7 @@ A = TypeVar("A")
 
 @frozen
 class RemoteAnswer(ObjectAnswer):
-    """An answer that has a `RemoteSource` instead of blocks."""
+    """A metadata lookup result that has a remote source, `loan`, instead of local blocks."""
 
     loan: RemoteSource
 
@@ -91,7 +91,7 @@ async def read_through(
             return local
     source = await find_remote(context, federation, settings, row, key, version, writing=False, deadline=deadline)
     if source is None:
-        return await context.meta.read(query, deadline=deadline)  # it may have come meanwhile
+        return await context.meta.read(query, deadline=deadline)  # the version may have arrived meanwhile
     return await remote_answer(source, row, key, version, query)
 
 

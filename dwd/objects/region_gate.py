@@ -19,7 +19,10 @@ from dwd.objects.regions_port import DRAFTED_FIELD, Lease
 T = TypeVar("T")
 
 HOLD_SECONDS_MAX = 20.0
-"""Shorter than client timeouts. Client retries cover the rest of the minute that a planned failover may take."""
+"""The longest that a write waits for the region to reopen.
+
+It is shorter than client timeouts. Client retries cover the rest of the minute that a planned failover may take.
+"""
 LOOK_SECONDS = 0.05
 GATE_SECONDS = 0.25
 """The delay between tries at a shard that is still closed, although the federation config has opened the region."""

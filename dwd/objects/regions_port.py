@@ -160,7 +160,7 @@ class StrongWrites(Protocol):
     """
 
     async def write(self, pact: Pact, row: BucketRow, change: Change, *, once: Once | None, deadline: float) -> Receipt:
-        """Returns once a majority has chosen the change."""
+        """Proposes the change, and returns once a majority of regions has committed it."""
         ...
 
     async def resume(
@@ -180,7 +180,10 @@ class Lease(Protocol):
 
 @dataclass(slots=True)
 class RegionPorts:
-    """Holds the ports. They are set late, because they depend on the object API."""
+    """Holds the interfaces to other regions. They are set late, because they depend on the object API.
+
+    `lenders` finds remote versions for read-through.
+    """
 
     port: OtherRegions | None = None
     lenders: ReadThrough | None = None
@@ -191,7 +194,7 @@ class RegionPorts:
     strong_writes: StrongWrites | None = None
     lease: Lease | None = None
     first_check: asyncio.Event | None = None
-    """It is set once this node has asked the other regions whether its disks are old."""
+    """Set once this node has asked the other regions whether its disks are outdated."""
 
     async def await_first_check(self, clock: Clock, *, deadline: float) -> None:
         """Waits for the startup check for outdated disks. Raises Unavailable geo.starting at the deadline."""

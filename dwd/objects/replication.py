@@ -52,7 +52,7 @@ async def set_destinations(
             "geo.no_federation", "replication requires a federation of regions, and this cluster is not in one"
         )
     before = decode_replication(await kept_document(context, row.name, REPLICATION, deadline=deadline))
-    if not before.holds_all(federation.own):  # or the objects would move to a region that was left out on purpose
+    if not before.holds_all(federation.own):  # else objects would move to a region that was left out on purpose
         raise elsewhere(federation, before, bucket)
     if not rules and not before.regions:
         return  # there is no configuration to delete
@@ -142,7 +142,7 @@ def serving_url(context: Context, bucket: str) -> str:
 
 
 def checked_regions(federation: Federation, names: Iterable[str]) -> tuple[str, ...]:
-    """Returns the names sorted. Raises InvalidArgument geo.invalid_region unless each stores objects."""
+    """Returns the sorted region names. Raises InvalidArgument geo.invalid_region unless all are data regions."""
     data_regions = [region.name for region in federation.charter.members() if not region.witness]
     sorted_names = tuple(sorted(set(names)))
     for name in sorted_names:

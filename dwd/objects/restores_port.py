@@ -30,13 +30,13 @@ class Restores(Protocol):
         ...
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
-        """Returns whether such a restore still has versions to write to the bucket. Raises Unavailable."""
+        """Returns whether an unfinished restore still has versions to write to the bucket. Raises Unavailable."""
         ...
 
 
 @dataclass(slots=True)
 class RestoresSocket:
-    """Holds the port. It is set late, because it depends on the object API."""
+    """Holds the `Restores` implementation. It is set late, because it depends on the object API."""
 
     port: Restores | None = None
 

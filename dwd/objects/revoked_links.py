@@ -1,4 +1,4 @@
-"""Presigned URLs revoked before they expire. The control group keeps a hash of each signature, which is no secret."""
+"""Tracks presigned URLs that were revoked early. The control group stores only a non-secret hash of each signature."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ class HttpBucket:
         name: str,
         store: FeatureStore | None = None,
     ) -> None:
-        """Without a `store` the server is not probed, and only its refusals show what it lacks."""
+        """Without a `store`, the server is not probed, and missing features are learned only from its errors."""
         self.name = name
         self.executor = RequestExecutor(server, credentials, place, name)
         self._clock = server.clock
@@ -140,7 +140,7 @@ class HttpBucket:
         return await self._fetch_tags(object_of(key, headers), headers)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
-        # To HEAD, SeaweedFS 4.18 gives the length of the whole object.
+        # For a HEAD request, SeaweedFS 4.18 returns the length of the whole object.
         request = Request(method="GET", key=key, query=(("partNumber", "1"),), headers=_build_if_match(etag))
         try:
             response = await self.executor.open(request)
@@ -266,7 +266,10 @@ class HttpBucket:
         return await in_turns(answers.read_object_lock(answer.document))
 
     async def retain(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
-        """Locks a version or the current one in compliance mode. A longer lock stays, and a past time does nothing."""
+        """Locks `version`, or the current version, in compliance mode.
+
+        An existing longer retention is kept, and a time in the past does nothing.
+        """
         if until_unix_ms <= self._clock.unix_ms():
             return
         version_query = (("versionId", version),) if version else ()
@@ -298,7 +301,7 @@ class HttpBucket:
         features = await self._probe_features(key)
         check_first |= self._probe_refused
         feature = needed_for(precondition, features)
-        # Ceph 16, known by its If-Match, ignores If-None-Match once versioning is switched on, also after the probe.
+        # Ceph 16 (no quoted If-Match) ignores If-None-Match once versioning is enabled, even after the probe.
         check_first |= feature is Feature.IF_NONE_MATCH and Feature.IF_MATCH not in features
         if (check_first or feature is None) and not holds(precondition, await self.find(key)):
             raise Conflict("remote.changed", f"{key!r} was modified concurrently on the server")

@@ -90,7 +90,7 @@ def read_bucket_names(data: bytes) -> Work[list[str]]:
 
 
 def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
-    """Works like `read_versions`, with delete markers. Some servers list those last, so they are put with their key."""
+    """Works like `read_versions`, but includes delete markers. Sorts by key if the server lists markers last."""
     versions, next_query = yield from _parse_versions(data, ("Version", "DeleteMarker"))
     if any(entry.modified_unix_ms is None or entry.size < 0 for entry in versions):
         raise malformed("a version has no size or date")

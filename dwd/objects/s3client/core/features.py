@@ -22,7 +22,7 @@ class Feature(StrEnum):
 
 Features = frozenset[Feature]
 ASSUMED: Features = frozenset(Feature)
-"""A server that was not probed is taken to support everything, until it refuses."""
+"""A server that was not probed is assumed to support every feature until it rejects one."""
 PROBE_NAME = ".dwd-probe-"
 _PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")
 
@@ -33,7 +33,7 @@ def is_probe(key: str) -> bool:
 
 
 def needed_for(precondition: Precondition, features: Features) -> Feature | None:
-    """Returns the feature by which the server checks a precondition, or None if it has none."""
+    """Returns the feature with which the server can check the precondition, or None if it supports none."""
     candidates = (Feature.IF_MATCH, Feature.IF_MATCH_UNQUOTED) if precondition.if_match else (Feature.IF_NONE_MATCH,)
     return next((feature for feature in candidates if feature in features), None)
 
