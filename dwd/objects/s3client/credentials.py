@@ -86,9 +86,9 @@ def host_keys(profile: str) -> AwsKeys:
     return keys
 
 
-def _read_aws_file(place: tuple[str, str]) -> str:
+def _read_aws_file(location: tuple[str, str]) -> str:
     """Reads an AWS configuration file. Returns an empty string if it is missing."""
-    variable, below_home = place
+    variable, below_home = location
     path = Path(os.environ.get(variable) or Path.home() / below_home).expanduser()
     try:
         return read_text(path)

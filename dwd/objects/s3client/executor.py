@@ -32,7 +32,7 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.silence import note_progress
 
 ANSWER_BYTES_MAX = 16 * MIB
-"""A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
+"""The response size limit. A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
 SLOW_PHASES = 30
 """The timeout multiplier for reading the response to a slow request."""
 DETOURS_MAX = 2
@@ -75,7 +75,7 @@ class RequestExecutor:
         return executor
 
     async def ask(self, request: Request) -> Answer:
-        """Returns the response, or raises the error that it contains."""
+        """Sends the request with retries, and returns the whole response. Raises any error that it contains."""
 
         async def attempt() -> Answer:
             return await self._read(await self._send_signed(request), SLOW_PHASES if request.slow else 1)
@@ -125,7 +125,7 @@ class RequestExecutor:
             if response.status in _SUCCESS:
                 self._server.throttle.answered()
                 return response
-            refused = await self._refusal(response)
+            refused = await self._read_error(response)
             if corrections == DETOURS_MAX or not await self._adapt_to_refusal(refused, keys):
                 raise refused.error
             corrections += 1
@@ -143,7 +143,7 @@ class RequestExecutor:
             return True
         return refused.error.code == "remote.keys_expired" and await self._credentials.renew(keys)
 
-    async def _refusal(self, response: aiohttp.ClientResponse) -> Refusal:
+    async def _read_error(self, response: aiohttp.ClientResponse) -> Refusal:
         headers = lower(response.headers)
         try:
             body = await _body(response, DOCUMENT_BYTES_MAX, self._server.phase_seconds)

@@ -1,7 +1,7 @@
 """Defines the client interface to a bucket on any S3 server.
 
 Implementations: `dwd.objects.s3client.bucket.HttpBucket` over HTTP, `dwd.objects.transfer.own_bucket.OwnBucket` on this
-cluster's object API, which over an in-memory API also serves as the fake.
+cluster's object API, which also serves as the test fake when that API is in memory.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ class FeatureStore(Protocol):
     lock: asyncio.Lock
 
     def load(self) -> Features | None:
-        """Returns None if the server was not probed yet."""
+        """Returns the stored features, or None if the server has not been probed yet."""
         ...
 
     async def save(self, features: Features) -> None: ...
@@ -77,7 +77,7 @@ class _Probe:
         try:
             features = await self._probe_conditions()
             for feature, target, resource in ((Feature.TAGS, key, "tagging"), (Feature.OBJECT_LOCK, "", "object-lock")):
-                with suppress(DwError):  # these are only shown, so a failure must not stop the write that waits
+                with suppress(DwError):  # these features are informational, so a failure must not block the write
                     if await self._attempt(Request(method="GET", key=target, query=((resource, ""),))) is _Outcome.DONE:
                         features.add(feature)
             return frozenset(features)

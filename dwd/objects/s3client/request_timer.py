@@ -21,12 +21,12 @@ from dwd.net.http.http import acknowledged_bytes
 from dwd.runtime.silence import note_progress
 
 PROGRESS_BYTES = 4 * KIB
-"""Fewer bytes in one timeout period count as a stall. Even with hundreds sharing 1 Mbit/s, a connection moves more."""
+"""Fewer bytes in one timeout period count as a stall. Even hundreds of connections sharing 1 Mbit/s each move more."""
 CHECKS_PER_PHASE = 30
 
 
 class RequestTimer:
-    """Times one request, inside `run`."""
+    """Applies a stall timeout to the request made inside `run`. A phase is one timeout period."""
 
     def __init__(self, phase_seconds: float) -> None:
         self._phase_seconds, self._loop = phase_seconds, asyncio.get_running_loop()
@@ -52,7 +52,7 @@ class RequestTimer:
             self._timeout.reschedule(self._loop.time() + phases * self._phase_seconds if phases else None)
 
     def watch(self, connection: socket.socket) -> None:
-        """Restarts the phase whenever the server has acknowledged more bytes of this connection."""
+        """Restarts the timeout whenever the server has acknowledged more bytes of this connection."""
         self._stop_checks()
         self._check(connection, acknowledged_bytes(connection))
 
@@ -74,7 +74,7 @@ _CURRENT: ContextVar[RequestTimer] = ContextVar("request timer")
 
 
 class TimedConnector(aiohttp.TCPConnector):
-    """Shows each request's socket to its timer, which aiohttp's tracing does not."""
+    """Passes each request's socket to its timer, because aiohttp's tracing does not expose the socket."""
 
     async def connect(self, *arguments: Any, **named: Any) -> Connection:
         connection = await super().connect(*arguments, **named)

@@ -33,7 +33,7 @@ CONNECT_SECONDS = 10.0
 SILENCE_SECONDS_MAX = 60.0
 """The timeout for each phase of a call: the response headers, or PROGRESS_BYTES of a body."""
 QUEUE_PHASES = 60
-"""A call waits this many phases for a free connection, since long transfers may hold them all."""
+"""A call waits this many timeout periods for a free connection, since long transfers may hold them all."""
 PIECE_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB

@@ -23,7 +23,7 @@ class SentBody:
             raise InvalidArgument("remote.length_needed", "an upload to an S3 server requires a content length")
         self.length = body.length
         self.failure: Exception | None = None
-        """What the body raised: the connection only says that sending failed."""
+        """The error that the body raised. It is kept because the connection only reports that sending failed."""
         self._body = body
         self._sent = 0
         self._md5 = b""

@@ -35,7 +35,7 @@ def header_text(text: str) -> str:
 
 
 def plain_text(value: str) -> str:
-    """The inverse of `header_text`. A value that is not made of encoded words alone stays as it is."""
+    """Decodes the output of `header_text`. A value that does not consist only of encoded words is unchanged."""
     if not value.startswith("=?"):
         return value
     parts = []

@@ -44,7 +44,7 @@ _DECLARED = re.compile(
     rb"""(iso[-_]?8859[-_]\d\d?|latin-?1|(?:windows-|cp)125\d|koi8-[ru]|shift_jis|euc-(?:jp|kr)|gb(?:k|2312|18030)|big5)""",
     re.IGNORECASE,
 )
-"""Only character sets are named here: some of Python's other codecs take quadratic time."""
+"""Matches a declared encoding. Only character sets are listed, because some other Python codecs take quadratic time."""
 
 ROOT_ALIASES = {
     "BucketLifecycleConfiguration": "LifecycleConfiguration",
@@ -150,7 +150,7 @@ class _TreeBuilder:
     """An lxml parser target that builds elements and enforces the limits."""
 
     def __init__(self, root: str) -> None:
-        self._found: Element | None = None
+        self._root_element: Element | None = None
         self._root = root
         self._open: list[tuple[Element, list[Element]]] = []
         self._count = 0
@@ -181,13 +181,13 @@ class _TreeBuilder:
         if element.name in TYPED:
             element.text = canonical_value(element.name, element.text)
         if not self._open:
-            self._found = element
+            self._root_element = element
 
     def close(self) -> Element:
         """Returns the root element. Raises InvalidArgument if there is none."""
-        if self._found is None:
+        if self._root_element is None:
             raise malformed("not well-formed")
-        return self._found
+        return self._root_element
 
 
 def as_utf8(data: bytes) -> bytes:

@@ -49,9 +49,9 @@ class Request:
     streams: bool = False
     """Whether the body is streamed separately, unsigned."""
     accepts_gzip: bool = False
-    """The Accept-Encoding header is not signed, because proxies rewrite it."""
+    """Whether to send `Accept-Encoding: gzip`. That header is not signed, because proxies rewrite it."""
     slow: bool = False
-    """The server may send white space for minutes before its answer."""
+    """Whether the server may send whitespace for minutes before its response."""
 
 
 @frozen
