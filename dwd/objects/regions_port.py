@@ -206,7 +206,7 @@ class RegionPorts:
 
 
 def plugged(port: P | None) -> P:
-    """Returns one of the `RegionPorts`. Raises Unavailable while the node starts."""
+    """Returns a port of `RegionPorts`. Raises Unavailable if it is unset because the node is still starting."""
     if port is None:
         raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")
     return port

@@ -65,8 +65,8 @@ class AccessService:
     """Implements `dwd.objects.access_port.AccessControl`."""
 
     def __init__(self, context: Context) -> None:
-        def bind(verb: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
-            return partial(verb, context)
+        def bind(operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
+            return partial(operation, context)
 
         self.policy = bind(bucket_access.policy)
         self.set_policy = bind(bucket_access.set_policy)
@@ -87,8 +87,8 @@ class ObjectService:
     """Implements `dwd.objects.ports.Objects`."""
 
     def __init__(self, context: Context) -> None:
-        def bind(verb: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
-            return partial(verb, context)
+        def bind(operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
+            return partial(operation, context)
 
         self.access: AccessControl = AccessService(context)
         self.create_bucket = bind(buckets.create_bucket)

@@ -1,4 +1,4 @@
-"""The settings that a strong bucket cannot have, since they would change or withhold objects without a vote."""
+"""Finds settings that a strong bucket cannot have, because they change or withhold objects without consensus."""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ class TierSweep:
         """Sweeps one page of one tier."""
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        await self._meta.freshness.ensure()  # it says which shards there are
+        await self._meta.freshness.ensure()  # the shard list must be current
         now = self._clock.monotonic()
         for row in self._meta.view.topology().settings:
             if is_remote_tier(row.name) and self._retry_at.get(row.name, now) <= now:

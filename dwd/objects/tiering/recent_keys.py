@@ -1,4 +1,4 @@
-"""Remembers the sealed keys of buckets that were read from a tier, so that a download outlasts its bucket."""
+"""Caches the encrypted keys of buckets read from a tier, so that a download survives its bucket's deletion."""
 
 from __future__ import annotations
 
@@ -26,5 +26,5 @@ class RecentKeys:
             del self._rows[oldest]
 
     def rows(self, bucket: str) -> Iterator[BucketRow]:
-        """Yields the buckets that had this name."""
+        """Yields the cached rows of all buckets that had this name."""
         yield from [row for _, row in self._rows.values() if row.name == bucket]

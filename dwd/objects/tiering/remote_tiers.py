@@ -41,7 +41,7 @@ from dwd.runtime.silence import limit_silence
 CALL_SECONDS_MAX = 20.0
 """Short enough that clients get an error before they time out, and that queued work can proceed."""
 SILENCE_SECONDS_MAX = 60.0
-"""Once bytes move, only this much silence ends a call."""
+"""Once data is flowing, a call fails only after this long without progress."""
 LIST_SECONDS_MAX = 60.0
 REST_SECONDS_MIN = 15.0
 REST_SECONDS_MAX = 600.0
@@ -77,7 +77,7 @@ class RemoteTiers:
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
         sealed = await asyncio.to_thread(self._build_cipher(stored, owner, bucket).seal, [data])
         async with self._guard_write(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
-            await self._put(await self._bucket(tier), self.key(tier, stored.block.hex()), sealed)
+            await self._put(await self._open_bucket(tier), self.key(tier, stored.block.hex()), sealed)
 
     async def read(self, stored: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float) -> memoryview:
         """Reads and decrypts a range of a block."""
@@ -126,7 +126,7 @@ class RemoteTiers:
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
         async with self._guard_write(tier, self._clock.monotonic() + CALL_SECONDS_MAX):
             try:
-                undeleted = await (await self._bucket(tier)).delete(objects)
+                undeleted = await (await self._open_bucket(tier)).delete(objects)
             except NotFound as error:
                 if error.code != "remote.no_such_bucket":
                     raise
@@ -138,12 +138,12 @@ class RemoteTiers:
         tier = self.find(scheme)
         prefix = self.key(tier, "")
         async with self._guard_call(tier, self._clock.monotonic() + LIST_SECONDS_MAX):
-            page = await first_page(await self._bucket(tier), prefix=prefix, after=prefix + after if after else "")
+            page = await first_page(await self._open_bucket(tier), prefix=prefix, after=prefix + after if after else "")
         return tuple(entry.key.removeprefix(prefix) for entry in page)
 
     async def check(self, depot: RemoteTier, *, deadline: float) -> None:
         """Raises unless blocks can be stored, read and deleted in the tier."""
-        bucket, key = await self._bucket(depot), self.key(depot, CHECKED)
+        bucket, key = await self._open_bucket(depot), self.key(depot, CHECKED)
         try:
             async with asyncio.timeout(deadline - self._clock.monotonic()):
                 await self._put(bucket, key, self._cluster.encode())
@@ -169,13 +169,13 @@ class RemoteTiers:
         """Returns the object key for a name. Clusters that share a tier do not see each other's objects."""
         return "/".join((*([depot.prefix] if depot.prefix else []), self._cluster, name))
 
-    async def _bucket(self, depot: RemoteTier) -> RemoteBucket:
+    async def _open_bucket(self, depot: RemoteTier) -> RemoteBucket:
         return await self._remotes.bucket(depot.remote, depot.bucket)
 
     async def _read_encrypted(self, tier: RemoteTier, stored: StoredBlock, span: ByteRange) -> bytearray:
         """Reads a range of the encrypted block. Raises Corrupt LOST."""
         try:
-            return await _read_range(await self._bucket(tier), self.key(tier, stored.block.hex()), span)
+            return await _read_range(await self._open_bucket(tier), self.key(tier, stored.block.hex()), span)
         except DwError as error:
             if error.code not in _LOSS_CODES:
                 raise

@@ -44,7 +44,7 @@ class BucketPair:
 
 
 def read_pair(kind: str, arguments: Mapping[str, str], more: frozenset[str] = frozenset()) -> BucketPair:
-    """Parses job arguments. `more` names the others that the kind accepts. Raises InvalidArgument."""
+    """Parses job arguments. `more` names this job kind's additional arguments. Raises InvalidArgument."""
     unknown = set(arguments) - NAMES - more
     missing = [name for name in ("remote", "there", "here") if not arguments.get(name)]
     if unknown or missing:
@@ -67,7 +67,7 @@ def read_flag(arguments: Mapping[str, str], name: str) -> bool:
 
 
 class BucketOpener:
-    """Opens buckets of either side."""
+    """Opens the local and remote buckets of transfers."""
 
     def __init__(self, *, objects: Objects, remotes: Remotes, clock: Clock, context: Context | None = None) -> None:
         """`context` is needed to import versions."""

@@ -31,11 +31,14 @@ from dwd.runtime.request_window import RequestWindow
 PUT_BYTES_MAX = 5 * GIB
 PARTS_AT_ONCE = 3
 PARTS_AT_ONCE_MAX = 12
-"""The open uploads of a job share this number, but each may have PARTS_AT_ONCE."""
+"""The limit on concurrent parts across a job's uploads. Each upload may still use PARTS_AT_ONCE."""
 
 
 class MeteredBody:
-    """Reports each chunk's size to `passing`. Implements `KnowsMd5`, calling `reread` if the ETag is no MD5."""
+    """A body that reports each chunk's size to the callback `passing`.
+
+    It implements `KnowsMd5`, and calls `reread` to compute the MD5 if the ETag does not provide it.
+    """
 
     def __init__(
         self, reader: RemoteReader, passing: Callable[[int], Awaitable[None]], reread: Callable[[], Awaitable[bytes]]
@@ -144,7 +147,7 @@ class Copier:
             await reader.close()
 
     async def _compute_md5(self, wanted: RemoteObject, span: ByteRange | None, *, counted: bool) -> bytes:
-        """Reads bytes of the source for their digest. `counted` says whether they count against the rate."""
+        """Reads a range of the source and returns its MD5. With `counted`, the bytes count against the rate limit."""
         digest = hashlib.md5(usedforsecurity=False)
         async with self._open_source(wanted, span) as reader, aclosing(reader.chunks()) as chunks:
             async for chunk in chunks:

@@ -52,7 +52,7 @@ async def next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dic
 
 
 async def history(lister: VersionLister[V], key: str) -> list[V]:
-    """Returns the versions of one key, cut as in `next_keys`."""
+    """Returns the versions of one key. Stops reading once there are more than IMPORTED_VERSIONS_MAX."""
     versions: list[V] = []
     async with aclosing(lister.pages(prefix=key, after="", limit=KEY_PAGE_VERSIONS)) as pages:
         async for page in pages:

@@ -2,12 +2,12 @@
 
     count    measures the source, if it was too large to count while planning
     copy     copies every object that is missing, or older here
-    verify   sweeps until one finds both sides the same
+    verify   sweeps until both sides match
 
 The source may be written to meanwhile: what changed is copied by the next sweep. Objects that cannot be copied do not
 stop the rest, but the job fails at the end and lists them.
 
-With `versions`, the sweeps copy every version, and those that verify also compare tags and locks. With `delete` too,
+With `versions`, the sweeps copy every version, and verification sweeps also compare tags and locks. With `delete` too,
 the job succeeds only if a whole sweep finds no difference. The same holds for `in_use`, which replaces nothing that
 clients have written here. With `best_effort`, it names the differences and succeeds.
 """

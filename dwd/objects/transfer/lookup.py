@@ -16,7 +16,7 @@ ASKED_AT_ONCE = 16
 
 
 async def first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[RemoteObject, ...]:
-    """Returns the next objects that follow `after`, or none at the end. The objects of probes are left out."""
+    """Returns the next objects after the key `after`, or none at the end. Feature probe objects are omitted."""
     async with aclosing(bucket.pages(prefix=prefix, after=after)) as pages:
         async for page in pages:
             if objects := tuple(entry for entry in page if not is_probe(entry.key)):
@@ -66,7 +66,7 @@ async def _merge_listing(
 
 
 def _is_between(after: str, key: str, covered: bytes | None) -> bool:
-    """Returns whether a listing must have shown a key, in the order of bytes and in that of directories alike.
+    """Returns whether the listed range covers the key, both in byte order and in directory order.
 
     SeaweedFS lists `a/1` before `a-b`, and a single page need not reveal that.
     """

@@ -56,8 +56,8 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
     """Returns whether the target object, given by its HEAD response, was written after the source.
 
-    A copy arrives late and by another clock, so it counts as being as old as its source. Tools that keep metadata may
-    have changed it since. If the etags are inconclusive, MODIFIED decides, which some of them set (s3fs).
+    A copy is stamped later and by another clock, so it is given its source's age. Tools that keep metadata may
+    have changed it since. If the etags are inconclusive, MODIFIED decides, which some tools (s3fs) set.
     """
     source_etag = there.headers.user.get(SOURCE_ETAG)
     if source_etag == there.etag:

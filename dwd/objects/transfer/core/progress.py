@@ -1,6 +1,6 @@
 """The progress and the results of a sweep over all objects. This is the cursor of a job.
 
-Invariants: `encode` stays under CURSOR_BYTES_MAX for any keys. Those that do not fit are counted, but not named.
+Invariants: `encode` stays under CURSOR_BYTES_MAX for any keys. Failed keys that do not fit are counted, but not named.
 """
 
 from __future__ import annotations
@@ -63,13 +63,13 @@ class SweepProgress:
     changed: int = 0
     """The number of objects that differed from the source in this sweep."""
     kept: int = 0
-    """How many of those were left alone because overwriting is not allowed."""
+    """The number of differing objects that were skipped because overwriting is not allowed."""
     copied: int = 0
     copied_bytes: int = 0
     deleted: int = 0
     trouble_count: int = 0
     refused: int = 0
-    """How many failures are not among `changed`, because no copy was attempted. Only an import of versions has any."""
+    """The number of failures that `changed` excludes because no copy was attempted. Only version imports have any."""
     troubles: tuple[FailedObject, ...] = ()
     uploads: tuple[OpenUpload, ...] = ()
 
@@ -147,7 +147,7 @@ class MirrorStatus:
     began_ms: int = 0
     """When this sweep began. Objects that it finds equal were equal at this time or later."""
     in_step_ms: int = 0
-    """Everything that the source had then is in the mirror."""
+    """The mirror contains everything that the source had at this time."""
     next_ms: int = 0
     """When the next sweep starts, or 0 during a sweep."""
 
