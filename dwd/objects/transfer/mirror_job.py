@@ -105,13 +105,13 @@ class MirrorKind:
             count = await count_some(source, spec.between.prefix)
         local, remote = f"bucket {spec.between.here}", spec.between.url
         source_name, target_name = (local, remote) if spec.outward else (remote, local)
-        fate = "also deleted from the target" if spec.deletes else "kept in the target"
+        deletion_effect = "also deleted from the target" if spec.deletes else "kept in the target"
         return JobPlan(
             steps=(FOLLOW,),
             lines=(
                 f"mirror {source_name} to {target_name}, checking every {format_duration(spec.every_seconds)}",
                 "target objects that differ are replaced, regardless of who wrote them",
-                f"objects deleted from the source are {fate}",
+                f"objects deleted from the source are {deletion_effect}",
                 *(("every version keeps its ID, time, tags and lock",) if spec.versions else ()),
             ),
             estimates=(f"{count} now",),
@@ -157,10 +157,10 @@ class MirrorKind:
                     error=error.message,
                 )
 
-    async def _run_retryable_pass(self, job: RunningJob, spec: MirrorSpec, following: MirrorStatus) -> MirrorStatus:
+    async def _run_retryable_pass(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> MirrorStatus:
         """Runs one pass, and makes every error except LeaseLost retryable."""
         try:
-            return await self._run_pass(job, spec, following)
+            return await self._run_pass(job, spec, status)
         except LeaseLost:
             raise
         except DwError as error:

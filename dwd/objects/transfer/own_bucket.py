@@ -19,7 +19,7 @@ CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 4 * KIB
 """The minimum local write rate that deadlines assume. Time spent waiting for the body does not count."""
 TRANSFER = Caller(user="", access_key="", admin=True)
-"""Jobs act on every bucket, for the operator who started them."""
+"""The caller identity of transfer jobs, which may access every bucket on behalf of an operator."""
 _CODES = {
     "objects.no_such_bucket": "remote.no_such_bucket",
     "objects.no_such_key": "remote.no_such_key",

@@ -71,7 +71,7 @@ class OwnVersions:
 
     async def put_marker(self, copy: VersionCopy) -> None:
         NEW_KEY.check(key := copy.source.key)
-        imported = replace(_imported(copy), marker_headers=encode_headers(ObjectHeaders(origin=copy.origin)))
+        imported = replace(_build_import_info(copy), marker_headers=encode_headers(ObjectHeaders(origin=copy.origin)))
         _ = await propose(
             self._context,
             await bucket_row(self._context, self._name, deadline=self._new_deadline()),
@@ -115,7 +115,7 @@ class _VersionSlot(OwnBucket):
 
     def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
         super().__init__(objects, context.clock, name)
-        self._context, self._origin, self._imported = context, copy.origin, _imported(copy)
+        self._context, self._origin, self._build_import_info = context, copy.origin, _build_import_info(copy)
 
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
@@ -123,7 +123,9 @@ class _VersionSlot(OwnBucket):
         del precondition
         (headers, encryption), deadline = await self._prepare_write(headers), self._new_deadline(body.length or 0)
         args = self._context, TRANSFER, self.name, key, body
-        info = await put.put(*args, headers=headers, encryption=encryption, imported=self._imported, deadline=deadline)
+        info = await put.put(
+            *args, headers=headers, encryption=encryption, imported=self._build_import_info, deadline=deadline
+        )
         return info.etag
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
@@ -145,7 +147,7 @@ class _VersionSlot(OwnBucket):
         del precondition
         args = self._context, TRANSFER, self.name, key, upload
         info = await multipart.complete_upload(
-            *args, tuple(parts), imported=self._imported, deadline=self._new_deadline()
+            *args, tuple(parts), imported=self._build_import_info, deadline=self._new_deadline()
         )
         return info.etag
 
@@ -157,7 +159,7 @@ class _VersionSlot(OwnBucket):
         return replace(headers, origin=self._origin, kms=None), encryption
 
 
-def _imported(copy: VersionCopy) -> Imported:
+def _build_import_info(copy: VersionCopy) -> Imported:
     is_null = copy.origin.version == NULL
     return Imported(stamp=copy.origin.stamp, is_null=is_null, replaces=copy.there.modified if copy.there else 0)
 

@@ -1,6 +1,6 @@
 """Stores the probed features of each remote bucket in the control group, so that one probe serves all nodes.
 
-The text is the stamp of the remote's last change, then the features. So a remote that is set again is probed again.
+Each value holds the timestamp of the remote's last change, then the features, so a changed remote is probed again.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class StoredFeatures:
 
 
 def settings_of(topology: Topology, remote: str) -> dict[str, str]:
-    """Returns the stored texts of a remote by the names of their settings."""
+    """Returns a remote's stored probe results by setting name."""
     return {row.name: row.value for row in topology.settings if row.name.startswith(_prefix(remote))}
 
 

@@ -96,13 +96,13 @@ class Remotes:
             await server.close()
 
     def credentials(self, row: RemoteRow) -> Credentials:
-        """Returns the keys of a remote, wherever they are kept."""
+        """Returns the remote's credentials provider, which uses either stored keys or the host's."""
         if row.source is KeySource.STORED:
             return StoredCredentials(self, row.name)
         return HostCredentials(self._clock, row.profile)
 
     async def create_server(self, authority: bytes) -> Server:
-        """Returns connections that are not shared. The caller closes them."""
+        """Creates an unshared connection pool. The caller must close it."""
         trusted = await asyncio.to_thread(client_context, authority, system_too=True) if authority else None
         return Server(clock=self._clock, rng=self._rng, authority=trusted)
 

@@ -55,7 +55,10 @@ _OBJECT_CODES = frozenset({"remote.internal_error", "remote.refused", "remote.co
 """Error codes that also affect one object, such as a damaged or SSE-C object."""
 _CREDENTIAL_CODES = frozenset({"remote.keys_expired", "remote.bad_keys"})
 _AMBIGUOUS_CODES = frozenset({"remote.cut_off", "remote.timeout", "remote.slow_down", "remote.busy_key"})
-"""These concern the object if its server answers other requests. MinIO cuts off a damaged object, or returns 503."""
+"""Error codes that are blamed on the object if its server still answers other requests.
+
+For a damaged object, MinIO drops the connection or returns 503.
+"""
 _log = structlog.get_logger("dwd.transfer")
 
 
@@ -172,7 +175,7 @@ class Sweep:
         await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
 
     async def _find_unstored(self, sent: Sequence[RemoteObject]) -> set[str]:
-        """Returns the keys of the copies that the target does not show with their size."""
+        """Returns the keys of the copies that are missing from the target or have the wrong size."""
         listed = await matches(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
         lost = set()
         for entry in sent:
@@ -263,7 +266,7 @@ class Sweep:
         return self._is_mirror and not is_outage(error)
 
     async def _require_both_sides(self, key: str) -> None:
-        """Raises if a bucket cannot be listed either, because then the object is not at fault."""
+        """Raises if either bucket cannot be listed, because the failure is then not specific to the object."""
         for bucket in (self._source, self._target):
             _ = await first_page(bucket, prefix=key, after="")
 

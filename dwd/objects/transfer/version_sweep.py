@@ -49,9 +49,12 @@ class VersionOptions:
     replaces_newer: bool
     deletes: bool
     verifies: bool = False
-    """Compares tags and locks, with a request for each version. With `deletes`, a client's own version is a failure."""
+    """Whether to compare tags and locks, which takes a request per version.
+
+    With `deletes`, a version that a client wrote to the target counts as a failure.
+    """
     in_use: bool = False
-    """Clients write to the target, so their objects and tags are never replaced or hidden: that is a failure."""
+    """Whether clients write to the target. A copy that would replace or hide their objects or tags then fails."""
 
 
 class VersionSweep(Sweep):
@@ -97,14 +100,18 @@ class VersionSweep(Sweep):
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         self._compared_ms = self._own.unix_ms()
         local = await histories(self._own, page, prefix=self._options.prefix, after=self.tally.after)
-        plans = [plan_key(rows, local[key]) for key, rows in page.items() if self._fits(key, rows, local[key])]
+        plans = [
+            plan_key(rows, local[key]) for key, rows in page.items() if self._check_version_count(key, rows, local[key])
+        ]
         planned, is_versioned = [copy for plan in plans for copy in plan], await self._own.keeps_versions()
         newer = [copy for copy in planned if self._must_keep(copy, is_versioned=is_versioned)]
         self._failures += [FailedObject(key=copy.source.key, why=KEPT_NEWER) for copy in newer]
         latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, newer))
         for plan in plans:
             missing = [copy for copy in plan if not copy.is_copied and id(copy) not in skipped]
-            skipped |= set(map(id, self._refuse(missing, local[plan[0].source.key], is_versioned=is_versioned)))
+            skipped |= set(
+                map(id, self._reject_conflicts(missing, local[plan[0].source.key], is_versioned=is_versioned))
+            )
         due = [copy for copy in planned if not copy.is_copied and id(copy) not in skipped]
         self._page_bytes = sum(copy.source.size for copy in planned)
         self._passed = self._page_bytes - sum(copy.source.size for copy in due)
@@ -132,7 +139,7 @@ class VersionSweep(Sweep):
         )
         await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
 
-    def _fits(self, key: str, source: Sequence[object], target: Sequence[object]) -> bool:
+    def _check_version_count(self, key: str, source: Sequence[object], target: Sequence[object]) -> bool:
         if not (fits := max(len(source), len(target)) <= IMPORTED_VERSIONS_MAX):
             self._failures.append(FailedObject(key=key, why=f"it has over {IMPORTED_VERSIONS_MAX:,} versions"))
         return fits
@@ -143,7 +150,7 @@ class VersionSweep(Sweep):
             return False
         return _is_later(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
-    def _refuse(
+    def _reject_conflicts(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
     ) -> list[VersionCopy]:
         """Reports and returns a key's versions that would replace or hide protected data. Inputs are newest first."""
@@ -250,11 +257,11 @@ class VersionSweep(Sweep):
             await self._own.delete(row)
             return True
 
-        for at, row in enumerate(rows):
+        for index, row in enumerate(rows):
             if isinstance(outcome := await self._attempt(row.key, partial(delete, row), own_id(row)), FailedObject):
                 self._failures.append(_build_failure(row, f"the source no longer lists it, but {outcome.why}"))
                 self._failures += [
-                    _build_failure(later, "an older version could not be deleted") for later in rows[at + 1 :]
+                    _build_failure(later, "an older version could not be deleted") for later in rows[index + 1 :]
                 ]
                 return
             self.tally = replace(self.tally, deleted=self.tally.deleted + 1, changed=self.tally.changed + 1)
