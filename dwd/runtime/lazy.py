@@ -1,6 +1,6 @@
 """Imports code when it is first needed. A reference names a module and an attribute: "dwd.node.main:run_daemon".
 
-`pinned_package` makes sure that it is the code of this release.
+`pinned_package` ensures that the imported code belongs to the running release.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ _loaded: dict[str, Any] = {}
 
 
 async def load(reference: str) -> Any:
-    """Does what `load_now` does, on a thread, so that the event loop keeps sending heartbeats."""
+    """Imports and returns the referenced attribute on a thread, so that the event loop keeps sending heartbeats."""
     return _loaded[reference] if reference in _loaded else await asyncio.to_thread(load_now, reference)
 
 
 def load_now(reference: str) -> Any:
-    """Returns what the reference names. Raises Unavailable if it cannot be imported."""
+    """Imports and returns the referenced attribute. Raises Unavailable if the import fails."""
     if reference not in _loaded:
         module, _, name = reference.partition(":")
         try:

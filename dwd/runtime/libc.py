@@ -1,6 +1,6 @@
 """Calls the functions of the C library that Python, or this build of it, does not offer.
 
-A build offers only what the C library on its build machine had, so the library here often has more.
+Python exposes only the functions that existed on its build machine. The host's C library often has more.
 """
 
 from __future__ import annotations

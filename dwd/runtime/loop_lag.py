@@ -31,7 +31,7 @@ _log = structlog.get_logger("dwd.runtime")
 
 
 class LoopLag:
-    """Measures the loop that `run` runs on."""
+    """Measures the scheduling delay of the event loop on which `run` is awaited."""
 
     def __init__(self, clock: Clock, *, probe_seconds: float = PROBE_SECONDS) -> None:
         self.pulse = Pulse()

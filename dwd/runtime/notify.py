@@ -20,7 +20,7 @@ _log = structlog.get_logger("dwd.runtime")
 class Notifier:
     """Sends notifications to systemd. It never raises or blocks, so an unresponsive systemd cannot stop the daemon.
 
-    `greet` tells a person who has started the daemon that it is ready.
+    `greet` is called once the daemon is ready, to inform a user who started it interactively.
     """
 
     def __init__(
@@ -29,7 +29,7 @@ class Notifier:
         self._greet = greet
         self._address = "\0" + address[1:] if address.startswith("@") else address
         self.ping_seconds = watchdog_seconds * WATCHDOG_SHARE
-        """How often to call `watchdog`; 0.0 when nobody watches."""
+        """The interval at which to call `watchdog`, or 0.0 if systemd's watchdog is disabled."""
 
     def ready(self, status: str) -> None:
         """Reports that the daemon is serving. `systemctl status` shows `status`."""

@@ -1,7 +1,7 @@
-"""Keeps the schedule and the position of full passes over stored data, so that a restart neither repeats nor skips one.
+"""Persists the schedule and cursor of full scans (passes) of stored data, so that a restart repeats or skips none.
 
     NAME.json                  a `Pass`
-    NAME.UNIX_MS-NUMBER.note   something that the pass found then, and has to check again later
+    NAME.UNIX_MS-NUMBER.note   a finding made at that time, which the pass must check again later
 
 Losing or damaging a file only repeats work. Periods are in wall time, because uptime may never reach a day. So they
 schedule work, and never prove that it is safe.
@@ -31,9 +31,9 @@ from dwd.runtime.files import Files
 SAVE_SECONDS = 10.0
 """A restart repeats at most this much of a pass."""
 NOTES_MAX = 4_096
-"""A pass with this many notes waits until some are done."""
+"""A pass with this many pending notes pauses until some are removed."""
 KEPT_MS = 90 * DAY_MS
-"""Older files belong to devices or shards that are gone."""
+"""The retention of pass and note files. Older files belong to devices or shards that no longer exist."""
 _NOTE = re.compile(r"(.+)\.(\d+)-(\d+)\.note")
 
 _log = structlog.get_logger("dwd.runtime")
@@ -83,9 +83,9 @@ class Passes:
         return self._passes.get(name, Pass())
 
     async def resume(self, name: str, period_seconds: float = DAY_SECONDS, *, per_day: float = math.inf) -> Pass | None:
-        """Returns the pass to work on, or None if it should rest. A pass begins one period after the last one began.
+        """Returns the pass to work on, or None if no work is due. A pass starts one period after the previous start.
 
-        A pass that has done `per_day` items for each of its days rests until the next day.
+        A pass that has averaged `per_day` items per day since its start pauses until the next day.
         """
         current, now_ms = await self.read(name), self._clock.unix_ms()
         is_clock_back = current.began_ms > now_ms + HOUR_MS
@@ -141,7 +141,7 @@ class Passes:
                 await directory.run(lambda: directory.files.remove(directory.path / _name_note(name, note_id)))
 
     async def _save(self, name: str) -> None:
-        """Never raises, because a pass must go on when the disk is full or read-only."""
+        """Saves the pass's progress. Never raises, because a pass must continue when the disk is full or read-only."""
         self._saved_at[name] = self._clock.monotonic()
         self._passes[name] = current = replace(self._passes[name], saved_ms=self._clock.unix_ms())
         try:

@@ -27,7 +27,7 @@ _pinned: dict[str, tuple[int, bytes]] = {}
 
 
 def pin_package() -> None:
-    """Copies what is not imported yet, and has later imports use the copy. Only the first call counts."""
+    """Copies the files not yet imported into memory, and serves later imports from there. Repeated calls do nothing."""
     if _pinned:
         return
     imported = {getattr(module, "__file__", None) for module in list(sys.modules.values())}

@@ -45,8 +45,9 @@ STARTS = counter(
 )
 
 STANDARD: list[Instrument] = []
-"""`process_*` and `python_gc_*`, which stock dashboards expect. `watch_process` fills it. Only `/metrics` serves them:
-they are not declared, so that the history and OTLP do not hold the same figures twice.
+"""The `process_*` and `python_gc_*` metrics that stock dashboards expect. `watch_process` fills this list.
+
+Only `/metrics` serves them. They are not registered, so that the history and OTLP do not hold the same figures twice.
 """
 
 _DESCRIPTORS, _TASKS, _PAGES = Path("/proc/self/fd"), Path("/proc/self/task"), Path("/proc/self/statm")
@@ -57,10 +58,10 @@ def watch_process(clock: Clock) -> None:
     if _UPTIME.callbacks():
         return
     began = clock.monotonic()
-    _CPU.follow(_processor_seconds)
-    _MEMORY.watch(_resident_bytes)
+    _CPU.follow(_read_cpu_seconds)
+    _MEMORY.watch(_read_resident_bytes)
     _OPEN.watch(_count_descriptors)
-    _LIMIT.watch(_descriptors_max)
+    _LIMIT.watch(_read_descriptor_limit)
     _THREADS.watch(lambda: _TASKS.stat().st_nlink - 2)  # a directory has a link for each directory in it, and two more
     _UPTIME.watch(lambda: clock.monotonic() - began)
     STANDARD.extend(_standard_metrics(clock.unix_ms() / 1_000))
@@ -74,10 +75,10 @@ def _standard_metrics(started_unix_seconds: float) -> list[Instrument]:
     }
     return [
         _make_counter("process_cpu_seconds", "User and system CPU time", lambda: sum(os.times()[:2])),
-        _make_gauge("process_resident_memory_bytes", "Resident memory", _resident_bytes),
-        _make_gauge("process_virtual_memory_bytes", "Virtual memory", _virtual_bytes),
+        _make_gauge("process_resident_memory_bytes", "Resident memory", _read_resident_bytes),
+        _make_gauge("process_virtual_memory_bytes", "Virtual memory", _read_virtual_bytes),
         _make_gauge("process_open_fds", "Open file descriptors", _count_descriptors),
-        _make_gauge("process_max_fds", "Maximum number of open file descriptors", _descriptors_max),
+        _make_gauge("process_max_fds", "Maximum number of open file descriptors", _read_descriptor_limit),
         _make_gauge(
             "process_start_time_seconds", "Unix time at which the process started", lambda: started_unix_seconds
         ),
@@ -104,20 +105,20 @@ def _read_gc_stats(figure: str) -> Reading:
     return [(stats[figure], {"generation": generation}) for generation, stats in enumerate(gc.get_stats())]
 
 
-def _resident_bytes() -> Reading:
+def _read_resident_bytes() -> Reading:
     return resident_bytes(os.getpid()) or ()  # 0 means that no descriptor was left to look with
 
 
-def _virtual_bytes() -> int:
+def _read_virtual_bytes() -> int:
     return int(_PAGES.read_text().split()[0]) * mmap.PAGESIZE
 
 
-def _processor_seconds() -> Reading:
+def _read_cpu_seconds() -> Reading:
     used = resource.getrusage(resource.RUSAGE_SELF)
     return [(used.ru_utime, {"mode": "user"}), (used.ru_stime, {"mode": "system"})]
 
 
-def _descriptors_max() -> int:
+def _read_descriptor_limit() -> int:
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
@@ -127,5 +128,5 @@ def _count_descriptors() -> int:
         return _DESCRIPTORS.stat().st_size or len(os.listdir(_DESCRIPTORS)) - 1  # noqa: PTH208 - builds no paths
     except OSError as error:
         if error.errno == errno.EMFILE:
-            return _descriptors_max()
+            return _read_descriptor_limit()
         raise

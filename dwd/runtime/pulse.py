@@ -1,4 +1,4 @@
-"""Lets the periodic tasks of a quiet node share one wake-up, in place of a timer each."""
+"""Lets the periodic tasks of an idle (quiet) node share one timer, which saves wake-ups."""
 
 from __future__ import annotations
 

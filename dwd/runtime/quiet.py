@@ -23,7 +23,10 @@ CHECK_SECONDS = 2.0
 
 
 class QuietWatch:
-    """Detects when the node is quiet, which it never is unless `run` is running. Calls `on_end` when that ends."""
+    """Detects when the node is idle (quiet), and calls `on_end` when a quiet period ends.
+
+    The node counts as quiet only while `run` is running.
+    """
 
     def __init__(self, clock: Clock, on_end: Callable[[], None]) -> None:
         self._clock, self._on_end = clock, on_end
@@ -35,7 +38,7 @@ class QuietWatch:
 
     @property
     def period(self) -> object | None:
-        """The same object throughout one quiet period, and None outside of one."""
+        """A token that identifies the current quiet period, or None if the node is active."""
         return None if self._has_changed else self._period
 
     def has_lasted(self, period: object | None) -> bool:

@@ -17,7 +17,7 @@ from typing import TypeVar
 from dwd.runtime.concurrency import first_error
 
 QUICK_SECONDS = 3.0
-"""A block crosses an ocean within this time, even on a new connection."""
+"""The longest response time that grows the window. It allows for an intercontinental block transfer and a handshake."""
 
 A = TypeVar("A")
 

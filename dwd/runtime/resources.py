@@ -14,11 +14,11 @@ from dwd.runtime import portable
 
 ROOT = Path("/")
 CORES_MIN = 4
-"""On fewer cores, further processes cost more than they gain."""
+"""The fewest cores on which gateway workers are used. On fewer, extra processes cost more than they gain."""
 WORKERS_MAX = 16
-"""The daemon's event loop cannot keep more of them busy."""
+"""The most gateway workers that the daemon's event loop can keep busy."""
 WORKER_BYTES_MIN = PROCESS_BYTES * 3 // 2
-"""A lower limit would replace workers that are only busy."""
+"""The lowest memory limit for a gateway worker. A lower limit would restart workers that are merely busy."""
 
 
 def cores(root: Path = ROOT) -> float:

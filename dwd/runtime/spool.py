@@ -27,7 +27,7 @@ class SpoolDirectory:
         return self._files.exists(self.path / name)
 
     def read(self, name: str) -> bytes:
-        """Returns no bytes for a file that is gone."""
+        """Returns the file's content, or empty bytes if the file does not exist."""
         return self._files.read(self.path / name) if self.has(name) else b""
 
     def write(self, name: str, content: bytes) -> None:

@@ -1,9 +1,9 @@
 """Classifies operating system errors for files, sockets, threads and SQLite.
 
     FULL       ENOSPC, EDQUOT, EFBIG                    NoSpace: the device or quota is full
-    SHORT      EMFILE, ENFILE, ENOMEM, ENOBUFS, EAGAIN  Busy: this process or machine lacks something for the moment
+    SHORT      EMFILE, ENFILE, ENOMEM, ENOBUFS, EAGAIN  Busy: this process or machine is briefly out of a resource
     READ_ONLY  EROFS                                    StorageFailed with errno EROFS
-    MEDIUM     all others                               StorageFailed: a fact about the medium
+    MEDIUM     all others                               StorageFailed: the storage medium has failed
 
 A shortage says nothing about the medium, and nothing was done: the caller may retry. That does not hold for a
 sync: after a failed one, whatever its reason, nobody knows what the device holds (`StorageFailed`, always).
@@ -23,10 +23,12 @@ from dwd.base.errors import Busy, DwError, NoSpace, StorageFailed
 SCARCE_DESCRIPTORS = 64
 """With fewer free descriptors, a failed open counts as exhaustion. The margin allows for concurrent closes."""
 SHORT = "storage.short"
-"""Code of the error for a shortage."""
+"""The error code for a temporary lack of file descriptors or memory."""
 
 
 class Meaning(Enum):
+    """The category of an errno. The module's docstring lists the members of each category."""
+
     FULL = "full"
     SHORT = "short"
     READ_ONLY = "read-only"

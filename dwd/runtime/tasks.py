@@ -60,7 +60,7 @@ class Tasks:
         return task
 
     def spawn_around(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
-        """Start `coro`, which awaits `inner`. If it is refused, or cancelled before it begins, `inner` is closed."""
+        """Starts `coro`, a wrapper that awaits `inner`. Closes `inner` if `coro` is rejected or canceled early."""
         try:
             self.spawn(coro, name=name).add_done_callback(lambda _: inner.close())
         except (Unavailable, Busy):

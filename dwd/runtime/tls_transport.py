@@ -88,7 +88,7 @@ class _DeferredPauseTransport:
         return getattr(self._inner, name)
 
     def get_write_buffer_size(self) -> int:
-        """Also counts what is encrypted and not yet sent."""
+        """Returns the number of buffered bytes, including those that are encrypted but not yet sent."""
         return max(self._inner.get_write_buffer_size(), int(self.get_local_write_buffer_size()))
 
     def pause_reading(self) -> None:

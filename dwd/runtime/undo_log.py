@@ -63,7 +63,7 @@ class FileUndo:
         """If `lying` is set, syncs are ignored."""
         self.lock = threading.RLock()
         self._file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        """Its own handle, so that it follows the file through renames."""
+        """A separate descriptor for the file, which stays valid when the file is renamed."""
         self._log = os.open(log, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         self._lying = lying
 

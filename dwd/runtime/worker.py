@@ -1,10 +1,11 @@
 """Defines the interface of background workers: repair, scrub, garbage collection, compaction and reconciliation.
 
-A worker does a little when asked and says whether there is more. Its runner owns pace, errors and shutdown, so no
-worker sleeps, loops or catches on its own. Seen and tuned through `dwctl worker list`.
+Each call does a small amount of work and reports whether more remains. The runner handles pacing, errors and shutdown,
+so workers never sleep, loop or catch errors themselves. `dwctl worker` lists and tunes them.
 
-On a quiet node (`dwd.runtime.quiet`) a worker that has the attribute `quiet_seconds` sleeps instead of polling. It is
-read after IDLE, and tells how long nothing falls due unless something changes: UNTIL_CHANGE, a due time, or 0 to poll.
+On an idle node (`dwd.runtime.quiet`), a worker with the attribute `quiet_seconds` sleeps instead of polling. The runner
+reads that attribute after IDLE. It gives the seconds until work is next due if nothing changes. Use UNTIL_CHANGE if no
+work is scheduled, and 0 to keep polling.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import Protocol
 UNTIL_CHANGE = 300.0
 """The longest sleep, in seconds. A change that nobody announced is noticed after this long."""
 CURRENT_PACE = ContextVar("pace", default=0.0)
-"""The pace of the running worker. Work that outlasts a call of `work` has to apply it itself."""
+"""The running worker's seconds of pause per second of work. Tasks that outlast a `work` call must pause themselves."""
 
 
 class Progress(Enum):
@@ -35,16 +36,16 @@ class Worker(Protocol):
 
     @property
     def name(self) -> str:
-        """Stable, lower case with dots: "blocks.repair"."""
+        """A stable, lowercase, dotted name, such as "blocks.repair"."""
         ...
 
     @property
     def idle_seconds(self) -> float:
-        """How long to rest after IDLE unless woken. The rest may last a tenth of a second longer."""
+        """The wait after IDLE, unless the worker is woken. The actual wait may be a tenth of a second longer."""
         ...
 
     async def work(self) -> Progress:
-        """Do one bounded piece. Cancellation-safe. DwError is recorded and retried with back-off."""
+        """Does a bounded amount of work, and must be safe to cancel. A DwError is recorded and retried with backoff."""
         ...
 
 

@@ -30,7 +30,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import CURRENT_PACE, Progress, Worker, read_quiet_seconds
 
 TIMER_GRAIN_SECONDS = 0.0015
-"""uvloop counts whole milliseconds, so a timer may fire this much early. A worker would then spin through the rest."""
+"""uvloop counts whole milliseconds, so a timer may fire this much early. Waiting out the remainder would busy-loop."""
 SLACK_SECONDS, SLACK_FROM_SECONDS = 0.1, 0.5
 """Idle waits of at least SLACK_FROM_SECONDS end on a multiple of SLACK_SECONDS.
 
@@ -67,14 +67,14 @@ class WorkerState(Enum):
     """Not run yet."""
     WORKING = "working"
     RESTING = "resting"
-    """There is more to do; the pace says rest."""
+    """More work remains, but the worker is pausing to keep to its pace."""
     THROTTLED = "throttled"
     IDLE = "idle"
     BACKING_OFF = "backing_off"
     """The last run failed; it will be tried again."""
     PAUSED = "paused"
     FAILED = "failed"
-    """An invariant is violated: it does not run again in this process."""
+    """The worker violated an invariant, and does not run again in this process."""
 
 
 @frozen
@@ -96,7 +96,7 @@ class WorkerStatus:
 class WorkerRunner:
     """All workers of one node, each on one task of `tasks`. Not thread-safe: call it on the event loop.
 
-    An InvariantViolation in a worker ends its task, so the owner of `tasks` hears of it and decides about the node.
+    An InvariantViolation in a worker ends its task, so the owner of `tasks` is notified and can stop the node.
     """
 
     def __init__(self, tasks: Tasks, clock: Clock, rng: Rng) -> None:

@@ -22,8 +22,9 @@ _FIRST_INCARNATION = 1
 
 
 async def require_no_duplicate(telling: Gossip, node: NodeId, places: Iterable[str]) -> None:
-    """Raises Conflict when another daemon answers at one of `places` under this node's own certificate. Call it
-    before this one listens.
+    """Raises Conflict if another daemon answers with this node's certificate at one of the addresses in `places`.
+
+    Call it before this daemon starts listening.
     """
 
     async def probe(address: str) -> object:

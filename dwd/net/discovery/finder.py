@@ -1,8 +1,8 @@
-"""Tells the other nodes where this one is, and finds them where they are now.
+"""Announces this node's address to the other nodes, and discovers their current addresses.
 
-While this node has no control group leader, or its address is not committed yet, it tries every address that it
-knows, the seeds of its settings, and whatever those who answer have heard. Nodes that all moved find each other through
-any one that did not, or through a seed. With a leader, it probes only nodes with conflicting addresses.
+While this node has no control group leader, or its address is not committed yet, it tries all known addresses. Those
+include the configured seeds and the addresses that peers report. Nodes that have moved find each other through any node
+that has not, or through a seed. With a leader, it probes only nodes with conflicting addresses.
 """
 
 from __future__ import annotations
@@ -88,8 +88,8 @@ class Finder:
         first = turn(places(hints, hints.nodes(), (*also, *self._seeds)), self._rounds)
         self._rounds += 1
         responders = await self._ask(first)
-        heard = [place for place in places(hints, hints.disputed(), ()) if place not in first]
-        return responders | await self._ask(turn(heard, self._rounds))
+        reported = [candidate for candidate in places(hints, hints.disputed(), ()) if candidate not in first]
+        return responders | await self._ask(turn(reported, self._rounds))
 
     async def _ask(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
         """Tries each address once, concurrently, and returns the nodes that answered."""
@@ -98,7 +98,7 @@ class Finder:
         own = table.own
         if own is None:
             return frozenset()
-        probes = (self._probe(own, place) for place in asked if place.address != own.address)
+        probes = (self._probe(own, candidate) for candidate in asked if candidate.address != own.address)
         return frozenset(node for node in await asyncio.gather(*probes) if node is not None)
 
     async def _probe(self, own: Hint, candidate: Candidate) -> NodeId | None:

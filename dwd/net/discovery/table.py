@@ -33,7 +33,7 @@ _log = structlog.get_logger("dwd.addresses")
 
 
 class AddressTable:
-    """Belongs to one event loop. `Finder` sets `on_learned`, which is called when a node's address changes."""
+    """The known node addresses, used on one event loop. `Finder` sets `on_learned`, which runs when one changes."""
 
     def __init__(self, node: NodeId, files: Files, path: Path, clock: Clock) -> None:
         self.node = node
@@ -99,6 +99,8 @@ class AddressTable:
 
 @frozen
 class Remembered:
+    """The content of the address file: this node's own hint, and the uncommitted hints of other nodes."""
+
     own: Hint | None
     hints: tuple[Hint, ...]
 

@@ -36,11 +36,11 @@ async def drain(
     The port stays open until the idle connections are gone, because their clients reconnect at once.
     """
 
-    async def wait_while(holds: Callable[[], bool]) -> None:
+    async def wait_while(condition: Callable[[], bool]) -> None:
         while True:
             if not http.has_unsent_bytes():
                 gate.cut_quiet(QUIET_SECONDS)
-            if not holds() or is_late():
+            if not condition() or is_late():
                 return
             await asyncio.sleep(LOOK_SECONDS)
 

@@ -101,7 +101,7 @@ async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tupl
         resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         raise Unavailable("outgoing.failed", f"cannot resolve {host}") from None
-    addresses = tuple(dict.fromkeys(str(place[0]) for *_, place in resolved))
+    addresses = tuple(dict.fromkeys(str(socket_address[0]) for *_, socket_address in resolved))
     if permitted := tuple(filter(reach.permits, addresses)):
         return permitted
     named = host if host in addresses else f"{host} ({addresses[0]})"

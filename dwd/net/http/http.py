@@ -95,7 +95,7 @@ class HttpServer(web.Server):
 
 
 class _Protocol(GuardedProtocol):
-    """Answers only input that never became a request. The handler answers everything else."""
+    """A connection that responds to unparsable input itself, and passes all valid requests to the handler."""
 
     __slots__ = ("_malformed", "sender")
 

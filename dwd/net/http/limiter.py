@@ -46,11 +46,11 @@ _CUT = counter(
 TIMED_OUT, CROWDED_OUT, TOO_MANY_BYTES, TOO_LARGE = "head-deadline", "limit", "head-bytes", "head-size"
 STOPPING, TOO_SLOW = "stopping", "slow"
 GRACE_SECONDS = 2.0
-"""While most connections are busy, one may wait this long before it can be evicted."""
+"""While most connections are busy, a waiting connection is safe from eviction for this long."""
 TLS_GRACE_SECONDS, TLS_GRACE_SHARE = 5.0, 8
-"""The grace on a TLS listener, for addresses with at most this fraction of the connection limit."""
+"""The grace period on a TLS listener, for addresses with at most 1/TLS_GRACE_SHARE of the connection limit."""
 SEARCH_PAUSE_SECONDS = 10e-6
-"""After a search for room has failed, the next one waits this long for each address that it visited."""
+"""The delay after a failed search for a connection to evict, per address that the search visited."""
 
 
 @frozen
@@ -84,14 +84,14 @@ class Permit:
         self.address = address
         self.cut = cut
         self.since = since
-        """When its unfinished head began, or else when it became idle."""
+        """When the connection's unfinished request head began, or else when the connection became idle."""
         self.busy = False
         self.finished = False
-        """Whether it has ever completed a head."""
+        """Whether the connection has ever sent a complete request head."""
         self.held = 0
         """Bytes received that no request has taken yet."""
         self.is_closing = False
-        """Whether it has had its last response, and only discards the rest of a refused body."""
+        """Whether the connection has had its last response, and only discards the rest of a refused body."""
         self.left = False
         self.proxied: Sender | None = None
         """The client that the connection's PROXY header names."""
@@ -185,7 +185,7 @@ class ConnectionLimiter:
             oldest = next(iter(self._heads.values()))
             if oldest.since > latest:
                 return
-            self._cut(oldest, TIMED_OUT)
+            self._evict(oldest, TIMED_OUT)
 
     def cut_quiet(self, seconds: float) -> None:
         """Closes the connections that have been idle for `seconds` and have not begun a request."""
@@ -195,7 +195,7 @@ class ConnectionLimiter:
         ]
         for permit in waiting:
             if permit.since <= cutoff and not permit.held:
-                self._cut(permit, STOPPING)
+                self._evict(permit, STOPPING)
 
     def has_resting(self) -> bool:
         """Returns whether a connection is between two requests."""
@@ -208,10 +208,10 @@ class ConnectionLimiter:
         place.held += size
         self.head_bytes += size
         if place.held > self.limits.head_bytes_max:
-            self._cut(place, TOO_LARGE)
+            self._evict(place, TOO_LARGE)
         while self.head_bytes > self.limits.head_bytes_total and self._heads:
             holding = (permit for permit in self._heads.values() if permit.held)
-            self._cut(next(holding, place), TOO_MANY_BYTES)
+            self._evict(next(holding, place), TOO_MANY_BYTES)
 
     def forget_bytes(self, place: Permit) -> None:
         self.head_bytes -= place.held
@@ -266,7 +266,7 @@ class ConnectionLimiter:
         for waiting in filter(None, (address.fresh, address.closing, address.resting)):
             oldest = next(iter(waiting.values()))
             if oldest.is_closing or self._clock.monotonic() - oldest.since >= self._choose_grace(address):
-                self._cut(oldest, CROWDED_OUT)
+                self._evict(oldest, CROWDED_OUT)
                 return True
         return False
 
@@ -278,7 +278,7 @@ class ConnectionLimiter:
             return TLS_GRACE_SECONDS
         return GRACE_SECONDS if 2 * self.busy > self.count else 0.0
 
-    def _cut(self, permit: Permit, reason: str) -> None:
+    def _evict(self, permit: Permit, reason: str) -> None:
         _CUT.add(1, listener=self.name, reason=reason)
         permit.cut(reason)
         permit.leave()
@@ -289,7 +289,7 @@ def _ignore_cut(_reason: str) -> None:
 
 
 def grouped(address: str) -> str:
-    """Returns what counts as one address. For IPv6 this is the /64 network, which belongs to one customer."""
+    """Returns the key for the per-address limit. For IPv6 this is the /64 network, which belongs to one customer."""
     if ":" not in address:
         return address
     try:

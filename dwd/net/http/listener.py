@@ -42,7 +42,7 @@ SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
 BACKLOG_SHARE = 16
 BATCH_SHARE = 256
-"""A batch is about this fraction of the connection limit at most, so that a burst fits beside the transfers."""
+"""Limits an accept batch to 1/BATCH_SHARE of the connection limit, so that a burst fits beside the transfers."""
 REFUSAL_BATCH_MAX = 64
 """The most TLS handshakes that one turn of the loop begins in order to refuse a flood."""
 SLOT_WAIT_SECONDS = 0.01
@@ -58,7 +58,7 @@ FLOOD_OPEN_MIN = 256
 PAUSE_SECONDS = 0.2
 """How long accepting pauses when even the reserve descriptor did not help."""
 SAY_SECONDS = 10.0
-"""A listener at its limit logs that once in this interval."""
+"""The minimum interval between a listener's warnings about rejected connections."""
 
 _open = gauge(
     "dwd.connections.open", "Open client connections", "{connection}", labels=("listener",), needed_by=Audience.PLANNERS

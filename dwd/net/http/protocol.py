@@ -34,7 +34,7 @@ _ANSWERS = {
 BUSY_RESPONSE = f"HTTP/1.1 503 Slow Down\r\nRetry-After: 1{_EMPTY}".encode()
 
 
-class _Answered(web.StreamResponse):
+class _SentResponse(web.StreamResponse):
     """A placeholder for a sent response, which records only whether to keep the connection alive."""
 
     def __init__(self, *, keep_alive: bool) -> None:
@@ -52,11 +52,11 @@ class _Answered(web.StreamResponse):
         """Sends nothing."""
 
 
-KEPT, CLOSED = _Answered(keep_alive=True), _Answered(keep_alive=False)
+KEPT, CLOSED = _SentResponse(keep_alive=True), _SentResponse(keep_alive=False)
 
 
 class GuardedProtocol(RequestHandler):
-    """Releases its permit when the connection is lost."""
+    """An HTTP connection that reports its state to the limiter, and releases its permit on disconnect."""
 
     __slots__ = ("_place", "body", "transfer")
 
@@ -78,7 +78,7 @@ class GuardedProtocol(RequestHandler):
         self.force_close()
 
     def shed(self, request: web.BaseRequest, address: str) -> bool:
-        """Closes the connection in the middle of `request`, unless `address` names another. Returns whether it did."""
+        """Aborts `request` and its connection if `address` is empty or the client's. Returns whether it did."""
         transport = self.transport
         if transport is None or address not in ("", self._place.address):
             return False
@@ -137,7 +137,10 @@ def transfer_of(request: web.BaseRequest) -> Transfer:
 
 
 def announced(make: Callable[..., web.BaseRequest], *arguments: Any) -> web.BaseRequest:
-    """Wraps a server's `request_factory`. Bytes of a body may arrive before the task that handles its request runs."""
+    """Creates a request with the factory `make`, and registers its body with the protocol.
+
+    That must happen here, because body bytes may arrive before the request's handler task runs.
+    """
     request = make(*arguments)
     if isinstance(protocol := request.protocol, GuardedProtocol) and protocol.transport is not None:
         protocol.body = request.content

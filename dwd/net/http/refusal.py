@@ -13,7 +13,7 @@ from dwd.net.http.sockets import has_sent_nothing
 
 DISCARDED_BYTES_MAX = 256 * KIB
 RESERVED_MAX, RESERVED_SHARE = 64, 8
-"""Refusals beyond the connection limit: at most this many, and this fraction of the limit."""
+"""The slots for refusals beyond the connection limit: 1/RESERVED_SHARE of that limit, up to RESERVED_MAX."""
 SLOTS_MAX = 256
 SILENT_SECONDS = 1.0
 
@@ -45,7 +45,10 @@ class RefusalSlots:
 
 
 class RefusalProtocol(asyncio.Protocol):
-    """Answers the first bytes of a request. The client closes: if this side did, a reset could overtake the answer."""
+    """Sends a fixed response when a request's first bytes arrive.
+
+    The client must close the connection. If the server closed it, a reset could overtake the response.
+    """
 
     def __init__(self, response: bytes) -> None:
         self._response, self._received_bytes = response, 0

@@ -16,7 +16,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class ReloadingTls:
-    """A server context and the worker that keeps it fresh. New handshakes use the newest pair that could be read."""
+    """A TLS server context and its reload worker. New handshakes use the newest readable certificate and key."""
 
     idle_seconds = RELOAD_SECONDS
 
@@ -49,7 +49,7 @@ class ReloadingTls:
         return Progress.IDLE
 
     def _load(self) -> bytes:
-        """Returns the certificates as PEM."""
+        """Loads the certificate chain and key into the context, and returns the chain as PEM."""
         chain = read_keys(self._certificate)
         load_pair(self.context, chain, read_keys(self._key))
         return chain

@@ -20,7 +20,7 @@ from aiohttp import web
 from dwd.base.units import KIB
 
 UNSENT_BYTES_LOW = 64 * KIB
-"""A paced download refills its socket below this. Left alone, the kernel would queue megabytes for each."""
+"""A paced download refills its socket below this level. Otherwise the kernel would queue megabytes per download."""
 WAKES_MAX = 32
 WAKE_SECONDS = 0.005
 """Each turn of the event loop wakes one connection, and one more for each such interval that the last turn took.

@@ -30,9 +30,9 @@ def client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.S
 
 
 def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.SSLContext:
-    """Returns a context that trusts `authority` (PEM); without one, the system's authorities.
+    """Returns a context that trusts the CAs in `authority` (PEM), or the system's CAs if it is empty.
 
-    Reading the system's takes tens of milliseconds. Raises ssl.SSLError, ValueError.
+    Loading the system's CAs takes tens of milliseconds. Raises ssl.SSLError, ValueError.
     """
     context = _apply_crypto_policy(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     if authority:

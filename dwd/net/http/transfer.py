@@ -25,7 +25,7 @@ class Transfer:
         self._waits = 0
         self._since = self._waited = 0.0
         self.on_wait: Callable[[], None] | None = None
-        """Is called once, when the request next waits."""
+        """A callback that runs once, when the request next waits for its client."""
 
     def __enter__(self) -> None:
         if not self._waits:
@@ -63,7 +63,7 @@ class RateCredit:
         self._moved_bytes, self._waited_seconds, self.seconds = moved_bytes, 0.0, CREDIT_SECONDS
 
     def may_be_spent(self, waited_seconds: float) -> bool:
-        """Returns whether no credit is left unless bytes have moved since the last update."""
+        """Returns whether the credit has run out, assuming that no bytes were transferred since the last update."""
         return waited_seconds - self._waited_seconds > self.seconds
 
     def update(self, moved_bytes: int, waited_seconds: float, bytes_per_second_min: int) -> None:

@@ -7,7 +7,7 @@
 
     envelope: [1 format = 1][1 scheme][1 packing of inline bytes][1 length][name of the named key][box of the data key]
 
-Boxes are those of keyring.py. A data key is 32 random bytes drawn for one object or upload; its box is bound to the
+A box is a Keyring ciphertext. A data key is 32 random bytes drawn for one object or upload; its box is bound to the
 bucket and key that own it, so a copy inside the bucket rewraps it and shares the blocks. The stream key is
 HMAC-SHA256(data key, label || salt), with 16 random bytes of salt for each part and none for an object put whole.
 
@@ -69,7 +69,7 @@ UNSEALED = KeyEnvelope()
 
 
 def encode_key_envelope(sealing: KeyEnvelope) -> bytes:
-    """Returns b"" for unencrypted data."""
+    """Serializes the envelope. The result is empty for unencrypted data."""
     if sealing == UNSEALED:
         return b""
     name = sealing.name.encode()
@@ -77,7 +77,7 @@ def encode_key_envelope(sealing: KeyEnvelope) -> bytes:
 
 
 def decode_key_envelope(encoded: bytes) -> KeyEnvelope:
-    """Raises VersionRefused (a later format or scheme), Corrupt."""
+    """Parses an envelope. Raises Corrupt, or VersionRefused for a newer format or scheme."""
     if not encoded:
         return UNSEALED
     if encoded[0] != FORMAT:

@@ -57,7 +57,7 @@ class OpenSsl:
         self._library = ctypes.CDLL(getattr(_hashlib, "__file__", None))
 
     def provider(self) -> Provider | None:
-        """Returns None where the FIPS provider is not active."""
+        """Returns the FIPS provider's details, or None if it is not active."""
         if not hasattr(self._library, "OSSL_PROVIDER_available"):  # before OpenSSL 3, or hidden inside Python
             return None
         if not self._call("OSSL_PROVIDER_available", c_int, None, PROVIDER):
@@ -103,7 +103,7 @@ class OpenSsl:
 
 
 def failed_answers() -> list[str]:
-    """Tries each algorithm as dwd calls it. Returns those that fail, or give a wrong answer."""
+    """Runs a self-test of each algorithm as dwd calls it, and returns the names of those that fail."""
     # The answers are those of FIPS 180-4 ("abc"), RFC 4231 (case 2) and the GCM specification (case 14).
     tests: dict[str, Callable[[], bool]] = {
         "SHA-256": lambda: hashlib.sha256(b"abc").hexdigest() == _SHA_256_OF_ABC,

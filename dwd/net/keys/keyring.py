@@ -122,7 +122,7 @@ class Keyring:
         return Keyring({keys.active: keys.of_version[keys.active]}, active=keys.active, purpose=self._purpose)
 
     def adopt(self, other: Keyring) -> None:
-        """Take the other ring's keys, in this ring and all its views."""
+        """Replaces the keys of this keyring and all its views with those of `other`."""
         self._shared.keys = other._shared.keys
 
     def when_missing(self, refresh: Callable[[], None]) -> None:
@@ -135,7 +135,7 @@ class Keyring:
             self._shared.refresh()
 
     def has_keys_of(self, other: Keyring) -> bool:
-        """Whether both hold the same keys and encrypt with the same one."""
+        """Returns whether both keyrings have the same keys and the same active version."""
         return self._shared.keys == other._shared.keys
 
     def seal(self, plaintext: bytes | bytearray | memoryview, *, context: bytes) -> bytes:

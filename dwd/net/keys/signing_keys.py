@@ -24,7 +24,7 @@ def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
 
 
 def read_signing_key(path: Path, *, keygen: str) -> Ed25519PrivateKey:
-    """Raises InvalidArgument, whose hint names the command `keygen`."""
+    """Reads an Ed25519 private key in PEM. Raises InvalidArgument, with a hint to run the command `keygen`."""
     try:
         key = serialization.load_pem_private_key(read_keys(path), password=None)
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm):

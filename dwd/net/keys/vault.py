@@ -80,7 +80,7 @@ TokenSource = Callable[[Transit, str], Awaitable[str]]
 
 @frozen
 class TokenLease:
-    """`seconds` is 0 for a token that never expires. A final lease cannot be extended."""
+    """A Vault token's remaining lifetime. `seconds` is 0 if it never expires. A final lease cannot be extended."""
 
     seconds: int
     is_final: bool
@@ -164,7 +164,7 @@ async def renew_token(transit: Transit, token: str) -> TokenLease:
 
 
 async def revoke_token(transit: Transit, token: str) -> None:
-    """Ignores failures: the token may have expired, and a batch token cannot be revoked."""
+    """Revokes a token and ignores failures, because it may have expired or be an irrevocable batch token."""
     with suppress(Unavailable):
         _ = await _call(transit, "auth/token/revoke-self", {}, token, "data")
 
@@ -184,7 +184,7 @@ class _Cached:
 
 
 class VaultKeys:
-    """The keys that one process has unwrapped. A key in use is fetched again after half of its time."""
+    """One process's cache of keys unwrapped by Vault. A key in use is refetched halfway to its expiry."""
 
     def __init__(self, ring: Keyring, clock: Clock, tasks: Tasks, tokens: TokenSource | None = None) -> None:
         self._ring, self._clock, self._tasks, self._tokens = ring, clock, tasks, tokens

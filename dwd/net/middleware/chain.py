@@ -65,18 +65,18 @@ class Middleware:
 
     def __init__(self) -> None:
         self.screens: list[Check] = []
-        """They run before authentication, and see the address and the claimed credential."""
+        """The checks that run before authentication. They see the address and the claimed credential."""
         self.checks: list[Check] = []
-        """They run after authentication and before the work, for a request and for each of its parts."""
+        """The checks that run between authentication and the work, for a request and each of its subrequests."""
         self.masks: list[Callable[[Request], DwError | None]] = []
         """Hooks that run after failed authentication. They may return a substitute error that hides the reason."""
         self.demands: list[Demand] = []
         self.quotas: list[Check] = []
-        """They run last, and only for requests that may leave a record in the audit log."""
+        """The checks that run last, and only for requests that may leave a record in the audit log."""
         self.admin_checks: list[Check] = []
-        """They run last, and only for administrative requests."""
+        """The checks that run last, and only for administrative requests."""
         self.observers: list[Observer] = []
-        """They see each request and each part once, also those that were refused. See `Request.count` for sums."""
+        """The callbacks that see each request and subrequest once, even if refused. See also `Request.count`."""
         self.sampling_secret = b""
         """Selects the objects that gateway workers name in aggregated reports. Without it they report each request."""
         self.suspects = Suspects()
@@ -107,7 +107,7 @@ class Middleware:
     async def check_again(self, request: Request) -> None:
         """Reruns the checks for a request in progress, and propagates their errors. Records nothing."""
         for check in self.checks:
-            with suppress(Busy):  # a rate limit withdraws no right
+            with suppress(Busy):  # being rate-limited does not revoke access
                 await _run_checks([check], replace(request))
 
     async def release(self, request: Request) -> None:
@@ -135,7 +135,7 @@ class Middleware:
 
     @contextmanager
     def refusing(self, request: Request) -> Iterator[None]:
-        """Finishes the request as refused where the checks inside raise PermissionDenied."""
+        """Finishes the request as refused if the `with` block raises PermissionDenied."""
         try:
             yield
         except PermissionDenied as error:

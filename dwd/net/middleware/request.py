@@ -27,7 +27,7 @@ class Effect(StrEnum):
     """What a request does if it succeeds."""
 
     LOOK = "look"
-    """It reads cluster state or bucket settings, or is not yet classified."""
+    """Reads cluster state or bucket settings. It is also the default for unclassified requests."""
     LIST = "list"
     """It returns the names of objects."""
     READ = "read"
@@ -35,7 +35,7 @@ class Effect(StrEnum):
     WRITE = "write"
     DELETE = "delete"
     POLICY = "policy"
-    """It makes or deletes a bucket or changes its rules, or it changes an object's access list, retention or hold."""
+    """Creates, deletes or configures a bucket, or changes an object's ACL, retention or legal hold."""
     INSPECT = "inspect"
     """It reads something sensitive that is not an object, such as the audit log."""
     ADMIN = "admin"
@@ -79,7 +79,7 @@ class Request:
     proxied: bool = False
     """The settings say that a proxy in front of this listener does TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """By lower-case name. gRPC gives its metadata here, and an upload form its fields."""
+    """The headers by lowercase name. For gRPC these are the metadata, and for a POST upload the form fields."""
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     action: str = ""
     """Such as "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API), "sql:Query" or "SignIn"."""
@@ -93,7 +93,7 @@ class Request:
     credential: str = ""
     """The access key or token ID. It is unverified while `who` is empty."""
     who: str = ""
-    """"user/NAME", "operator/NAME", or "token/ID" for an operator's token. It is empty for a stranger."""
+    """"user/NAME", "operator/NAME", or "token/ID" for an operator's token. It is empty if unauthenticated."""
     role: str = ""
     """The role of an operator or a token, such as "auditor"; "admin" or "user" for an access key."""
     certificate: str = ""
@@ -110,20 +110,20 @@ class Request:
     """What an administrative call asks for, as JSON without secrets."""
     before: str = ""
     after: str = ""
-    """This and `before` are the setting or the policy that the request changes."""
+    """`before` and `after` hold the old and new values of the setting or policy that the request changes."""
     purpose: str = ""
-    """A check may set it, and the audit log keeps it."""
+    """The purpose of the access, which a check may set for the audit log."""
     notes: str = ""
-    """A check may add words for the audit log, such as the grant by which it let the request in."""
+    """Text that a check may add for the audit log, such as the grant that allowed the request."""
     canary: bool = False
-    """A check sets it for a request of the cluster's own self-tests."""
+    """Whether the request comes from the cluster's own self-tests. A check sets it."""
     audit: Audit = Audit.OFF
     size: int = 0
     """The bytes of content received or sent."""
     sample: bytes = field(default=b"", repr=False)
     """The first SAMPLE_BYTES of what was written. It is never recorded."""
     code: str = ""
-    """The code of the error that ended it; empty for a success."""
+    """The code of the error that ended the request, or empty on success."""
     refused: bool = False
     """Whether authentication or authorization failed. Any error from a check counts."""
     unproven: bool = False
@@ -131,14 +131,14 @@ class Request:
     begun: bool = False
     """Whether the intent to make this change is durable in the audit log."""
     recorded: bool = False
-    """Its outcome has been passed to the audit log."""
+    """Whether the request's outcome has been passed to the audit log."""
     count: int = 1
     """The number of requests, differing only in object, that a gateway worker has merged. `size` is their total."""
     followed: Mapping[str, bytes] | None = field(default=None, repr=False)
     """Replaces `key` and `sample` in a merged request. It has only the objects that intrusion detection tracks."""
 
     def fail(self, error: DwError) -> None:
-        """Notes how the request ended."""
+        """Records the error that ended the request."""
         self.code = error.code
         self.unproven = isinstance(error, Unauthenticated)
         self.refused = self.refused or self.unproven or isinstance(error, PermissionDenied)

@@ -47,7 +47,7 @@ def private_key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 
 def load_private_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
-    """Raises Corrupt for anything but an EC P-256 key."""
+    """Parses a PEM private key. Raises Corrupt for anything but an EC P-256 key."""
     try:
         key = serialization.load_pem_private_key(pem, password=None)
     except (ValueError, TypeError) as error:

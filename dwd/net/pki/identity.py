@@ -73,7 +73,7 @@ class Identity:
 
 
 def exists(directory: Path) -> bool:
-    """Whether a complete identity was once written there."""
+    """Returns whether a complete identity has been written to the directory."""
     return portable.exists(directory / IDENTITY_FILE)
 
 
@@ -93,7 +93,7 @@ def create(directory: Path, identity: Identity) -> None:
     write_private(directory / AUTHORITY_FILE, identity.credential.authority, mode=0o644)
     write_private(directory / NODE_FILE, _encode_node_file(identity.credential))
     write_private(directory / SEALING_FILE, identity.sealing.private.hex().encode() + b"\n")
-    write_private(directory / IDENTITY_FILE, _describe(identity), mode=0o644)
+    write_private(directory / IDENTITY_FILE, _encode_description(identity), mode=0o644)
 
 
 def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes, clock: Clock) -> Identity:
@@ -212,7 +212,7 @@ def issuer_name(identity: Identity) -> str:
     return authority_name(issuer)
 
 
-def _describe(identity: Identity) -> bytes:
+def _encode_description(identity: Identity) -> bytes:
     description = {
         "format": FORMAT,
         "cluster_id": identity.cluster_id,

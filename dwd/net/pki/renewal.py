@@ -41,7 +41,7 @@ class Life:
     ends_unix_ms: int
 
     def seconds_left(self, now_ms: int) -> float:
-        """Returns a negative number once it has expired."""
+        """Returns the seconds until expiry, which are negative for an expired certificate."""
         return (self.ends_unix_ms - now_ms) / 1000
 
 

@@ -51,6 +51,6 @@ class Rewrapper:
         return self._reseal(RECORD_PURPOSE, box, path.encode())
 
     def _reseal(self, purpose: str, box: bytes, context: bytes) -> bytes:
-        """Raises Corrupt, VersionRefused."""
+        """Re-encrypts `box` with the active key. Raises Corrupt or VersionRefused."""
         view = self._views[purpose]
         return view.seal(view.open(box, context=context), context=context)

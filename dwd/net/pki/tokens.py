@@ -42,7 +42,7 @@ _ANY_PREFIX = re.compile(r"dwd(\d+)\.")
 
 @frozen
 class JoinToken:
-    """`addresses` are gRPC addresses of nodes to ask, `host:port`; `credential` is of kind join."""
+    """A decoded join token: the gRPC addresses (host:port) of nodes to contact, and a join certificate with its key."""
 
     addresses: tuple[str, ...]
     expires_unix_ms: int

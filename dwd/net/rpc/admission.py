@@ -33,7 +33,7 @@ class Bearers(Protocol):
         ...
 
     def keep_rate(self, peer: Peer) -> None:
-        """Counts one call. Raises Busy where the caller makes too many."""
+        """Counts one call against the caller's rate limit. Raises Busy if the limit is exceeded."""
         ...
 
 
@@ -56,11 +56,11 @@ class Limits:
     """The server's limits. A call beyond them fails with Busy before any work is done."""
 
     calls_max: int = 2_000
-    """Calls of all peers at once, streams included."""
+    """The most concurrent calls from all peers, including streams."""
     calls_per_peer_max: int = 1_000
     streams_per_connection: int = 1_000
-    """HTTP/2 streams; more wait at the client."""
+    """The most HTTP/2 streams per connection. Further streams wait at the client."""
     connections_max: int = 2_048
-    """TCP connections, in the handshake or after it; more are closed as they come."""
+    """The most TCP connections, including those still in the handshake. Further ones are closed on arrival."""
     wide_area: bool = False
     """Callers may be behind slow links, and get more time to answer a ping."""

@@ -28,11 +28,11 @@ from dwd.net.rpc.options import channel_options
 from dwd.runtime.tasks import Tasks
 
 TCP_THIN_LINEAR_TIMEOUTS = 16
-"""The first six timeouts do not double while few packets are in flight."""
+"""The socket option that keeps the first six retransmission timeouts from doubling while few packets are in flight."""
 TCP_RTO_MIN_US = 45
-"""Linux has it from 6.15 on."""
+"""The socket option for the minimum retransmission timeout, available from Linux 6.15 on."""
 TIMEOUT_MICROSECONDS_MIN = 50_000
-"""It is longer than the 40 ms for which the other end may delay an acknowledgement."""
+"""The minimum retransmission timeout. It exceeds the 40 ms for which the peer may delay an acknowledgment."""
 CHANNELS_MAX = 10_000
 CLOSE_GRACE_SECONDS = 1.0
 TUNING_PAUSE_SECONDS = 1.0
@@ -79,7 +79,7 @@ class Channels:
         self.credential, self._credentials = credential, channel_credentials(credential)
         self._directory = directory
         self._kept: dict[tuple[str, ChannelKind], _CachedChannel] = {}
-        self._tasks = Tasks("rpc.channels", _task_failed)
+        self._tasks = Tasks("rpc.channels", _log_task_failure)
         self._closed = False
         self._to_tune: set[str] = set()
         self._tuning: asyncio.Task[None] | None = None
@@ -192,7 +192,7 @@ def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
     )
 
 
-def _task_failed(task: str, error: BaseException) -> None:
+def _log_task_failure(task: str, error: BaseException) -> None:
     _log.warning("a gRPC channel task failed", task=task, exc_info=error)
 
 

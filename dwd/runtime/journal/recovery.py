@@ -103,9 +103,9 @@ class Recovery:
             if segment.header is None:
                 yield Damage(verdict=DamageKind.CORRUPT, segment=segment.number, offset=0, sequence=expected or 0)
             yield SegmentBegun(segment=segment.number, header=segment.header)
-            begins = segment.header.first_sequence if segment.header is not None else expected
+            first_sequence = segment.header.first_sequence if segment.header is not None else expected
             with contextlib.closing(self._files.open(segment.path)) as file:
-                expected = yield from self._scan(file, segment.number, begins, following)
+                expected = yield from self._scan(file, segment.number, first_sequence, following)
 
     def _scan(
         self, file: File, number: int, begins: int | None, following: _Segment | None

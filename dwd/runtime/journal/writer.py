@@ -161,15 +161,15 @@ class GroupCommitWriter:
         batch, size = [first], first.bytes
         while True:
             try:
-                following = more()
+                submission = more()
             except queue.Empty:
                 return batch, None, False
-            if following is None:
+            if submission is None:
                 return batch, None, True
-            if size + following.bytes > self._batch_bytes_target or following.epoch != first.epoch:
-                return batch, following, False
-            batch.append(following)
-            size += following.bytes
+            if size + submission.bytes > self._batch_bytes_target or submission.epoch != first.epoch:
+                return batch, submission, False
+            batch.append(submission)
+            size += submission.bytes
 
     def _write(self, batch: list[_Submission]) -> DwError | None:
         if self._failure is not None and batch[0].epoch <= self._failed_epoch:

@@ -24,7 +24,7 @@ _ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 
 
 class Form(Enum):
-    """The values are media types."""
+    """An exposition format. Each value is the format's media type."""
 
     PROMETHEUS = "text/plain; version=0.0.4; charset=utf-8"
     OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
@@ -35,7 +35,7 @@ def render(
 ) -> Work[list[bytes]]:
     """Returns the text in pieces. Run it on the event loop, where gauges are read. Only OpenMetrics has exemplars.
 
-    Without `by_bucket`, the metrics that name buckets are left out. `also` are instruments that are not declared.
+    Without `by_bucket`, the metrics that name buckets are left out. `also` lists extra, unregistered instruments.
     """
     shown = (metric for metric in metrics.instruments() if by_bucket or BUCKETS.name not in metric.labels)
     lines = chain.from_iterable(_format_family(instrument, form) for instrument in chain(shown, also))
@@ -50,7 +50,7 @@ def render(
 
 
 def _format_family(instrument: Instrument, form: Form) -> Iterator[str]:
-    """Yields nothing for a metric without series."""
+    """Yields a metric's header and sample lines, or nothing if it has no series."""
     name = prometheus_name(instrument)
     match instrument:
         case Histogram():

@@ -22,7 +22,7 @@ Check = Callable[[], str]
 class CheckResult:
     name: str
     reason: str
-    """Why it fails; empty when it does not."""
+    """The reason for the failure, or "" if the check passed."""
 
     @property
     def passed(self) -> bool:

@@ -64,6 +64,7 @@ class IncrementMerger:
         self._unwatch: list[Callable[[], None]] = []
 
     def absorb(self, told: Increments) -> None:
+        """Adds the process's counter and histogram increments to the local metrics, and replaces its gauge readings."""
         for declared, key, gained in told.counters:
             requests = gained if declared.unit == "{request}" else 0
             metrics.declare(Counter(declared)).add(gained, **dict(_limit_bucket_label(key, requests)))

@@ -8,8 +8,8 @@ Lines of libraries that use the standard library's logging come out in the same 
 Invariant: the value of a field whose name says that it is a secret never reaches the output, at any depth; nor do the
 local variables of a traceback. Card numbers in any text are masked.
 
-Lines of one logger and event share a budget (`LogBudget`), so an event is a constant text. The level debug has none.
-Each kind has a token bucket of its own, so a flood of one does not hide the others.
+Lines of one logger and event share a budget (`LogBudget`), so event names must be constant. Debug lines are exempt.
+Each (logger, event) pair has its own token bucket, so a flood of one event does not hide the others.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ from dwd.runtime.observability.metrics import Audience
 
 BURST_BYTES = MIB
 BYTES_PER_SECOND = 12
-"""That is about 1 MiB a day."""
+"""The refill rate of each token bucket, about 1 MiB a day."""
 KINDS_MAX = 1_000
-"""Further kinds share one budget."""
+"""The maximum number of (logger, event) pairs with their own token bucket. Further pairs share one bucket."""
 UNLIMITED = "_unlimited"
 """A field that exempts a line from rate limiting, for logs that an operator has requested in full."""
 REDACT_DEPTH_MAX = 6
@@ -53,7 +53,7 @@ _STRING = re.compile(r'"(?:[^"\\]|\\.)*"')
 _DROPPED = metrics.counter(
     "dwd.logs.dropped", "Log lines that could not be written", "{line}", needed_by=Audience.ON_CALL
 )
-_LEFT_OUT = metrics.counter(
+_SUPPRESSED = metrics.counter(
     "dwd.logs.suppressed",
     "Log lines suppressed by rate limiting",
     "{line}",
@@ -62,7 +62,7 @@ _LEFT_OUT = metrics.counter(
 
 
 @dataclass(slots=True, kw_only=True)
-class _Account:
+class _TokenBucket:
     level: float
     at: float
     left_out: int = 0
@@ -76,28 +76,28 @@ class LogBudget:
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
         self._monotonic, self._lock = monotonic, RLock()
-        self._accounts: dict[Hashable, _Account] = {}
+        self._buckets: dict[Hashable, _TokenBucket] = {}
 
     def admit(self, kind: Hashable) -> int | None:
-        """Returns how many lines were left out before this one, or None if this one is left out too."""
+        """Returns None to suppress the line, or else the number of lines of this kind suppressed just before it."""
         with self._lock:
-            account, now = self._get_account(kind), self._monotonic()
-            account.level, account.at = min(BURST_BYTES, account.level + (now - account.at) * BYTES_PER_SECOND), now
-            if account.level <= 0:
-                account.left_out += 1
+            bucket, now = self._get_bucket(kind), self._monotonic()
+            bucket.level, bucket.at = min(BURST_BYTES, bucket.level + (now - bucket.at) * BYTES_PER_SECOND), now
+            if bucket.level <= 0:
+                bucket.left_out += 1
                 return None
-            left_out, account.left_out = account.left_out, 0
+            left_out, bucket.left_out = bucket.left_out, 0
             return left_out
 
     def charge(self, kind: Hashable, size: int) -> None:
         with self._lock:
-            self._get_account(kind).level -= size
+            self._get_bucket(kind).level -= size
 
-    def _get_account(self, kind: Hashable) -> _Account:
-        if kind not in self._accounts:
-            kind = kind if len(self._accounts) < KINDS_MAX else None
-            self._accounts.setdefault(kind, _Account(level=BURST_BYTES, at=self._monotonic()))
-        return self._accounts[kind]
+    def _get_bucket(self, kind: Hashable) -> _TokenBucket:
+        if kind not in self._buckets:
+            kind = kind if len(self._buckets) < KINDS_MAX else None
+            self._buckets.setdefault(kind, _TokenBucket(level=BURST_BYTES, at=self._monotonic()))
+        return self._buckets[kind]
 
 
 class Level(Enum):
@@ -161,18 +161,18 @@ def _rate_limit(budget: LogBudget, processors: list[Processor]) -> Processor:
             line = processor(logger, method, line)
         return str(line)
 
-    def limited(logger: WrappedLogger, method: str, event: EventDict) -> str:
+    def render_if_admitted(logger: WrappedLogger, method: str, event: EventDict) -> str:
         if event.pop(UNLIMITED, False) or method == "debug":
             return render(logger, method, event)
         kind = (logger.name, str(event.get("event")))
         if (left_out := budget.admit(kind)) is None:
-            _LEFT_OUT.add()
+            _SUPPRESSED.add()
             raise structlog.DropEvent
         line = render(logger, method, {**event, "left_out": left_out} if left_out else event)
         budget.charge(kind, len(line))
         return line
 
-    return limited
+    return render_if_admitted
 
 
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
@@ -231,7 +231,7 @@ class _StandardLogHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         kind = (record.pathname, record.lineno)  # libraries put values into their messages
         if (left_out := self._budget.admit(kind)) is None:
-            _LEFT_OUT.add()
+            _SUPPRESSED.add()
             return
         if left_out:
             record.left_out = left_out

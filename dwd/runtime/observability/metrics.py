@@ -1,12 +1,12 @@
 """Metric definitions: counters, histograms and gauges, declared at module level beside the code that feeds them.
 
 Recording costs well under a microsecond (a dict look-up and an addition, with no lock), where the instruments of the
-OpenTelemetry SDK cost above ten: a PUT crosses dozens of them. So values are kept here in OpenTelemetry's terms.
-`dwd.runtime.observability.exposition` and `dwd.runtime.observability.otlp` hand them out.
+OpenTelemetry SDK cost over ten. A PUT records dozens of values, so they are stored here, in OpenTelemetry's data model.
+`dwd.runtime.observability.exposition` and `dwd.runtime.observability.otlp` export them.
 
 Invariants:
 * counters and histograms are cumulative since the process started, and never lose an addition between threads;
-* a metric holds at most `LABEL_SETS_MAX` label sets; what comes after falls into `{overflow="true"}`.
+* a metric holds at most `LABEL_SETS_MAX` label sets; further ones are counted under `{overflow="true"}`.
 
 Hazard: additions take no lock. CPython changes threads only at a call or a jump backwards, and `+=` on a number in a
 slot or a list has neither. An interpreter without the GIL would lose some.
@@ -107,7 +107,7 @@ class Distribution:
     counts: list[int]
     total: float = 0.0
     exemplars: dict[int, Exemplar] = field(default_factory=dict)
-    """The newest one of each bucket, by its index in `counts`."""
+    """The newest exemplar of each bucket, keyed by the bucket's index in `counts`."""
 
     @property
     def count(self) -> int:
@@ -216,7 +216,7 @@ class Histogram(Cumulative[Distribution]):
         cell.exemplars.update(more.exemplars)
 
     def values_since(self, before: Mapping[Key, Distribution]) -> dict[Key, Distribution]:
-        """Does as `values`, but reuses the distributions of `before` whose counts have not changed."""
+        """Returns the distributions like `values`, but reuses those in `before` whose counts have not changed."""
         with self._lock:
             return {
                 key: old

@@ -35,7 +35,7 @@ _LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]{0,63}")
 
 
 class Read(StrEnum):
-    """What is taken from each series."""
+    """The function that a query applies to each series."""
 
     VALUE = "value"
     """The current value of a gauge. The window is ignored."""
@@ -54,7 +54,7 @@ class Read(StrEnum):
 
 
 class Combine(StrEnum):
-    """How the series of a group become one. The mean and the quantiles of histograms always pool what was recorded."""
+    """The aggregation of a group's series. A histogram's mean and quantiles always pool the group's observations."""
 
     SUM = "sum"
     MAX = "max"
@@ -96,13 +96,13 @@ class Matcher:
 
 @frozen
 class Query:
-    """One question about one metric. Without `by`, the answer is one series. Raises InvalidArgument."""
+    """A query of one metric. Without `by`, the result is a single series. Raises InvalidArgument."""
 
     metric: str
     read: Read = Read.VALUE
     where: tuple[Matcher, ...] = ()
     window_seconds: int = 0
-    """0 stands for the step of the span, and for a minute where the span is a single moment."""
+    """0 selects the span's step, or one minute if the span is a single point."""
     quantile: float = 0.99
     by: tuple[str, ...] = ()
     combine: Combine = Combine.SUM
@@ -126,7 +126,7 @@ class Query:
 
 @frozen
 class Span:
-    """The points in time that are asked for. The default is one point: now. Raises InvalidArgument."""
+    """The time range and step of a query. The default is a single point, now. Raises InvalidArgument."""
 
     seconds: int = 0
     """How far the first point lies before the last."""

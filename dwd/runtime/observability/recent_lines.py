@@ -35,7 +35,7 @@ class RecentLines:
             self._trim_to(self._bytes_max)
 
     def take(self) -> list[str]:
-        """Empties itself, and returns the newest lines that fit into a heartbeat."""
+        """Clears the buffer, and returns the newest lines that fit into a heartbeat."""
         with self._lock:
             self._trim_to(SENT_BYTES_MAX)
             lines, self._lines, self._bytes = self._lines, deque(), 0
@@ -68,6 +68,7 @@ def take() -> NewLines:
 
 
 def absorb(new: NewLines) -> None:
+    """Adds a child process's log lines to this process's buffers."""
     for line in new.lines:
         ALL.add(line)
     for line in new.warnings:

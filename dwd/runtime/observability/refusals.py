@@ -35,9 +35,9 @@ class Refusals:
         self._door = door
 
     def note(self, error: DwError, *, caller: str, request: str = "") -> None:
-        """Notes errors about input, and counts callers who failed to authenticate. It ignores all other errors.
+        """Counts and logs invalid input, and counts authentication failures. Ignores all other errors.
 
-        Input that no declared rule refused counts as `protocol`.
+        An InvalidArgument that names no validation rule is counted under the rule `protocol`.
         """
         if isinstance(error, Unauthenticated):
             _AUTHENTICATION_FAILURES.add(1, door=self._door)
@@ -54,5 +54,5 @@ class Refusals:
             rule=rule,
             allowed=error.fields.get("allowed", ""),
             code=error.code,
-            left_out=0,  # the log raises it; earlier releases always had the field
+            left_out=0,  # the log's rate limiter overrides it; earlier releases always had the field
         )

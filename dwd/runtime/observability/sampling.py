@@ -12,7 +12,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
 
 SLOW_BYTES_PER_SECOND = 10 * MIB
-"""A request is allowed the time that its bytes take at this rate, so that large is not mistaken for slow."""
+"""The transfer rate whose time is deducted from a request's duration, so that large requests do not count as slow."""
 KEPT_PER_SECOND_MAX = 20
 """The limit per reason, so that an outage neither displaces slow traces nor overloads the collector."""
 TRACE_ID_DIGITS = 32
@@ -60,7 +60,7 @@ class Sampler:
         self._kept = dict.fromkeys(Reason, 0)
 
     def decide(self, root: Recording, request_id: str, *, body_bytes: int) -> str:
-        """Returns the id of the trace if it is kept, else an empty string. The recording has ended."""
+        """Samples a finished recording. Returns the trace ID if the trace is exported, or else "" (an empty string)."""
         now = root.trace.clock.monotonic()
         reason = self._choose_reason(root, now - root.began - body_bytes / SLOW_BYTES_PER_SECOND)
         if reason is None:
@@ -122,5 +122,5 @@ def end_request(
 
 
 def trace_id_of(request_id: str) -> str:
-    """Returns the request's id, which is hexadecimal, in lower case and with zeros in front."""
+    """Derives a trace ID from a hexadecimal request ID by lowercasing it and padding it with leading zeros."""
     return request_id.lower().zfill(TRACE_ID_DIGITS)

@@ -1,1 +1,1 @@
-"""The rules of address hints, without I/O: which of two is newer, which are kept, and which are tried next."""
+"""Decides, without I/O, which announced node addresses are newest, which are kept, and which are probed next."""

@@ -44,7 +44,7 @@ class Hint:
 
 
 def is_address(text: str) -> bool:
-    """Returns whether it is a host:port at which a node can be called."""
+    """Returns whether `text` is a valid host:port for a node."""
     host, _, port = text.rpartition(":")
     if (
         not host
@@ -101,7 +101,7 @@ class Hints:
         self._leads[node] = (address, *self._leads.get(node, ()))[:LEADS_MAX]
 
     def drop_leads(self) -> None:
-        """Forgets the leads after they were tried. Correct ones will be reported again."""
+        """Forgets the addresses reported by third parties, after they were tried. Correct ones are reported again."""
         self._leads.clear()
 
     def nodes(self) -> tuple[NodeId, ...]:
@@ -116,7 +116,7 @@ class Hints:
     def places(self, node: NodeId) -> tuple[str, ...]:
         """Returns all possible addresses of the node, the likeliest first."""
         addresses = (self.address(node), self._committed.get(node), *self._leads.get(node, ()))
-        return tuple(dict.fromkeys(place for place in addresses if place is not None))
+        return tuple(dict.fromkeys(address for address in addresses if address is not None))
 
     def disputed(self) -> tuple[NodeId, ...]:
         """Returns the nodes that have more than one possible address."""
@@ -135,8 +135,10 @@ class Hints:
 
 
 def next_own(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int) -> Hint:
-    """Returns the hint that this node announces from now on. A new address raises its incarnation, even if the clock
-    went back or the previous hint was lost, though not both.
+    """Returns the hint that this node announces from now on.
+
+    A new address gets a higher incarnation. That holds if the clock went back or the previous hint was lost, but not if
+    both happened.
     """
     if previous is not None and previous.address == address:
         return previous
@@ -167,7 +169,7 @@ class Candidate:
 def places(hints: Hints, nodes: Iterable[NodeId], seeds: Sequence[str]) -> tuple[Candidate, ...]:
     """Returns every address where one of `nodes` may be, then the seeds that are not among them."""
     candidates = [Candidate(address=address, node=node) for node in nodes for address in hints.places(node)]
-    taken = {place.address for place in candidates}
+    taken = {candidate.address for candidate in candidates}
     candidates += [Candidate(address=seed, node=None) for seed in dict.fromkeys(seeds) if seed not in taken]
     return tuple(candidates)
 

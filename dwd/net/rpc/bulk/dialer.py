@@ -61,7 +61,10 @@ class BulkDialer:
     def open(
         self, node: NodeId, *, lane: str, otherwise: str, retire: Retire | None = None, part: int = 0
     ) -> Opened[Buffer]:
-        """Returns a stream to the node: a bulk socket that the method `lane` offers, or else a call of `otherwise`."""
+        """Returns a stream to the node, on a bulk socket requested through the gRPC method `lane`.
+
+        If no bulk socket can be opened, the stream is a call of the gRPC method `otherwise`.
+        """
         return LazyStream(partial(self._connect, node, part, (lane, otherwise), retire))
 
     async def close(self) -> None:
@@ -72,8 +75,8 @@ class BulkDialer:
         self, node: NodeId, part: int, methods: tuple[str, str], retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:
         lane, otherwise = methods
-        ask = partial(self._request_socket, node, part, lane)
-        if (opened := await ask(ending)) is not None:
+        request_socket = partial(self._request_socket, node, part, lane)
+        if (opened := await request_socket(ending)) is not None:
             _OPENED.add(1, way=self._mode.value)
             return opened
         ending.close()
@@ -81,7 +84,7 @@ class BulkDialer:
         call = self._call(node, otherwise)
         ending.callback(call.cancel)
         if retire is not None and self._mode is not BulkMode.OFF:
-            ending.callback(self._tasks.spawn(_retry_bulk_socket(ask, retire), name="retry").cancel)
+            ending.callback(self._tasks.spawn(_retry_bulk_socket(request_socket, retire), name="retry").cancel)
         _OPENED.add(1, way="grpc")
         return GrpcStream[Buffer](call)
 
@@ -114,7 +117,7 @@ class BulkDialer:
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
                 host, port = self._place(node, port)
-                lane, greeting = await handshake.connect(host, port, ticket, credential, node_server_name(node))
+                carrier, greeting = await handshake.connect(host, port, ticket, credential, node_server_name(node))
         except (OSError, DwError) as error:
             _log.warning(
                 "no bulk connection to a node: sending fragments over gRPC, which is less efficient",
@@ -125,11 +128,11 @@ class BulkDialer:
             )
             return None
         (self.has_parts.add if greeting == HAS_PARTS else self.has_parts.discard)(node)
-        ending.callback(lane.cut)
-        call.add_done_callback(lambda _: lane.cut())
+        ending.callback(carrier.cut)
+        call.add_done_callback(lambda _: carrier.cut())
         if call.done():
-            lane.cut()
-        return _BulkSocket(lane, GrpcStream(call))
+            carrier.cut()
+        return _BulkSocket(carrier, GrpcStream(call))
 
     def _resolve_bulk_address(self, node: NodeId, port: int) -> tuple[str, int]:
         address = self._channels.leads_to(node)
@@ -139,7 +142,7 @@ class BulkDialer:
 
 
 class _BulkSocket:
-    """A socket and its call. When the socket breaks, the call says why."""
+    """A bulk socket and the gRPC call that authorized it. If the socket breaks, `read` prefers the call's error."""
 
     def __init__(self, socket: Opened[Buffer], call: GrpcStream[bytes]) -> None:
         self._socket, self._call = socket, call

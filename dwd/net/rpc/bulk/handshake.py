@@ -58,7 +58,7 @@ async def connect(
 
 
 async def read_ticket(connection: socket.socket) -> bytes:
-    """Reads nothing beyond the ticket. Raises OSError."""
+    """Reads exactly the ticket from the connection, and returns it. Raises OSError."""
     received = b""
     while missing := SHOWN.size - len(received):
         if not (piece := await asyncio.get_running_loop().sock_recv(connection, missing)):

@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.rpc")
 
 
 class BulkListener:
-    """Listens from its creation until `close`."""
+    """The server for bulk sockets. It listens from its creation until `close`."""
 
     def __init__(self, host: str, port: int = 0, credential: Credential | None = None) -> None:
         """Without a credential it uses no TLS. Raises InvalidArgument (cannot listen) and Unavailable (port taken)."""

@@ -1,1 +1,4 @@
-"""Sends traces and metrics to an OpenTelemetry collector. Only a node that has one imports this and the SDK."""
+"""Sends traces and metrics to an OpenTelemetry collector.
+
+A node imports this package and the SDK only if a collector is configured.
+"""

@@ -19,7 +19,7 @@ _NOT_KEPT = cast("float", None)
 
 @frozen
 class Period:
-    """Counters hold what happened between these two Unix times."""
+    """The interval that cumulative metrics cover, in Unix nanoseconds."""
 
     began_ns: int
     now_ns: int

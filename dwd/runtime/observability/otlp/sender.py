@@ -144,10 +144,10 @@ class Sender:
 def _check_answers(stub: Any, count_field: str) -> None:
     export = stub.Export
 
-    def checked(**arguments: Any) -> Any:
+    def export_and_check(**arguments: Any) -> Any:
         answer = export(**arguments)
         if getattr(answer.partial_success, count_field):
             raise Rejected
         return answer
 
-    stub.Export = checked
+    stub.Export = export_and_check

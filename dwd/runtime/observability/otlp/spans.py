@@ -28,7 +28,7 @@ SCOPE = InstrumentationScope("dwd")
 
 
 @frozen
-class _Place:
+class _SpanPosition:
     """The position of a span in its trace. Times count from `origin_ns`. `is_entry` marks a process's first span."""
 
     trace_id: int
@@ -46,7 +46,7 @@ def resource_of(node: str) -> Resource:
 
 def spans_of(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSpan]:
     """Returns the spans, the root first. `node` names the node that answered the client, `names` the others."""
-    place = _Place(
+    position = _SpanPosition(
         trace_id=int(kept.trace_id, 16),
         node=node,
         names=names,
@@ -54,40 +54,40 @@ def spans_of(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSp
         parent=None,
         is_entry=True,
     )
-    return list(islice(_walk(json.loads(kept.encoded), place), EXPORTED_SPANS_MAX))
+    return list(islice(_walk(json.loads(kept.encoded), position), EXPORTED_SPANS_MAX))
 
 
-def _walk(packed: Any, place: _Place) -> Iterator[ReadableSpan]:
+def _walk(packed: Any, position: _SpanPosition) -> Iterator[ReadableSpan]:
     name, start, end, error, attributes, children = packed
-    context = SpanContext(place.trace_id, secrets.randbits(63) + 1, False, TraceFlags(TraceFlags.SAMPLED))
-    start_ns, end_ns = place.origin_ns + int(start) * 1_000, place.origin_ns + int(end) * 1_000
+    context = SpanContext(position.trace_id, secrets.randbits(63) + 1, False, TraceFlags(TraceFlags.SAMPLED))
+    start_ns, end_ns = position.origin_ns + int(start) * 1_000, position.origin_ns + int(end) * 1_000
     yield ReadableSpan(
         name=str(name),
         context=context,
-        parent=place.parent,
-        resource=resource_of(place.node),
+        parent=position.parent,
+        resource=resource_of(position.node),
         attributes=dict(attributes) | ({"error.type": str(error)} if error else {}),
-        kind=SpanKind.SERVER if place.is_entry else SpanKind.INTERNAL,
+        kind=SpanKind.SERVER if position.is_entry else SpanKind.INTERNAL,
         status=Status(StatusCode.ERROR, str(error)) if error else Status(),
         start_time=start_ns,
         end_time=end_ns,
         instrumentation_scope=SCOPE,
     )
-    below = replace(place, parent=context, is_entry=False)
+    below = replace(position, parent=context, is_entry=False)
     for child in children:
         match child:
             case [int(peer), str(encoded)]:
-                node = place.names.get(peer, hex_id(peer)) if peer else place.node
+                node = position.names.get(peer, hex_id(peer)) if peer else position.node
                 yield from _decode_remote_spans(encoded, replace(below, node=node, is_entry=True), start_ns, end_ns)
             case _:
                 yield from _walk(child, below)
 
 
-def _decode_remote_spans(encoded: str, place: _Place, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
+def _decode_remote_spans(encoded: str, position: _SpanPosition, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
     """Decodes another process's spans. Returns none if they are unreadable, as a newer node's may be."""
     try:
         packed = json.loads(encoded)
         transit_ns = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
-        return list(_walk(packed, replace(place, origin_ns=asked_ns + transit_ns // 2)))
+        return list(_walk(packed, replace(position, origin_ns=asked_ns + transit_ns // 2)))
     except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
         return []

@@ -41,9 +41,9 @@ class ClientLimits:
     """The limits of one stream. Beyond the first two, callers get Busy. Beyond the third, requests wait."""
 
     waiting_max: int = 4_096
-    """Requests without an answer."""
+    """The most unanswered requests."""
     queued_bytes_max: int = 32 * MIB
-    """Requests that wait to be sent."""
+    """The most bytes of requests that wait to be sent."""
     window_bytes: int = 64 * MIB
     """The bytes of sent requests, plus those reserved for their responses."""
     bundle_bytes: int = CHUNK_BYTES
@@ -95,7 +95,7 @@ class ClientCore(Generic[Q, T, W]):
         self._next = 1
         self._in_flight_bytes = 0
         self.next_deadline = NEVER
-        """No request expires before it. Call `expire` then."""
+        """A lower bound on the requests' deadlines. Call `expire` at that time."""
 
     @property
     def state(self) -> State:
@@ -237,7 +237,7 @@ class ClientCore(Generic[Q, T, W]):
         self.next_deadline = min((pending.deadline for pending in self._waiting.values()), default=NEVER)
         return [pending for pending in dropped if not pending.waiter.done()]
 
-    def _remove_pending(self, asked: Pending[Q, T, W]) -> None:
-        del self._waiting[asked.correlation]
-        if asked.sent_at != NEVER:
-            self._in_flight_bytes -= asked.size + asked.answer_bytes
+    def _remove_pending(self, pending: Pending[Q, T, W]) -> None:
+        del self._waiting[pending.correlation]
+        if pending.sent_at != NEVER:
+            self._in_flight_bytes -= pending.size + pending.answer_bytes

@@ -54,7 +54,7 @@ class Outbox(Generic[E]):
         return self._queues[chosen]
 
     def pop(self, queue: deque[tuple[E, int]]) -> E:
-        """Take the first entry of what `turn` chose."""
+        """Removes and returns the first entry of a queue that `turn` returned."""
         entry, size = queue.popleft()
         self.entries -= 1
         self.bytes -= size

@@ -32,7 +32,7 @@ class ServerLimits:
     """Bounds of one stream; past `requests_max` requests are refused, past `window_bytes` the peer is not read."""
 
     requests_max: int = 4_096
-    """Requests being carried out or waiting for that."""
+    """The most requests that are running or waiting to run."""
     window_bytes: int = 64 * MIB
     bundle_bytes: int = CHUNK_BYTES
     """A message is closed once it holds this much."""
@@ -72,7 +72,7 @@ class ServerCore(Generic[R, A]):
         self._answers: deque[tuple[int, A, int]] = deque()
         self._held = 0
         self._sending: int | None = None
-        """Bytes of the message that the carrier has not taken yet; None: there is none."""
+        """The size of the message that the carrier has not yet accepted, or None if there is no such message."""
 
     @property
     def state(self) -> State:
