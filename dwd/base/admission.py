@@ -9,6 +9,6 @@ FAILED_DRAIN_SECONDS = 2.0
 class Admission(Enum):
     OPEN = "open"
     CLOSING = "closing"
-    """It still answers, and ends each connection afterwards. Load balancers are told to send clients elsewhere."""
+    """The node still responds, but then closes each connection. Load balancers are told to send clients elsewhere."""
     CLOSED = "closed"
-    """It refuses every request."""
+    """The node refuses every request."""

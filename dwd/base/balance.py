@@ -21,7 +21,7 @@ _TIE_BITS = 16
 
 class Strategy(Enum):
     ROUND_ROBIN = "round-robin"
-    """Each in its turn."""
+    """Rotates through the candidates."""
     LEAST_CONNECTIONS = "least-connections"
     """Prefers the fewest requests in flight relative to weight."""
     WEIGHTED_RANDOM = "weighted-random"

@@ -62,7 +62,7 @@ class StoredBlock:
 class BundleMember:
     """The bytes of one small object in a bundle, the block that it shares with others. They begin at `start`.
 
-    The other fields mean what they do in `StoredBlock`. `block` is its name, and empty until its shard has taken it in.
+    The other fields mean what they do in `StoredBlock`. `block` is the member's ID, empty until its shard stores it.
     """
 
     block: BlockId = UNNAMED

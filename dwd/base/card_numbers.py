@@ -43,7 +43,7 @@ _ALONE = re.compile(
 )
 # Masking errs to the other side: letters may touch the digits, unless all of it is a hash. Paths have %20 for a space.
 _ANYWHERE = re.compile(rf"[0-9a-fA-F]{{32,}}|(?:(?<!\d)|(?<=%20)){_FORMS.replace('GAP', '[ _+-]|%20')}(?!\d)", re.ASCII)
-# The first digit stands apart, because `re` then skips to it in C. Every error and every act passes this pattern.
+# The first digit stands apart, because `re` then skips to it in C. Every error and audit event passes this pattern.
 _LIKELY = re.compile(r"[0-9][0-9]{3}[ _+%-]?[0-9]{4}")
 _SHAPES = bytes(48 if 48 <= byte <= 57 else 45 if byte in b" -" else 46 for byte in range(256))
 _SHAPES_OF_CARDS = (b"0" * 14, b"0000-0000-0000-0000", b"0000-000000-0000")

@@ -23,15 +23,15 @@ def parse_choice(choices: type[Choice], text: str, what: str, code: str, *, unsa
 
 
 def parse_boolean(text: str) -> bool | None:
-    """Returns None for a text that is neither true nor false."""
+    """Parses a word such as "yes" or "off" as a boolean. Returns None for unrecognized text."""
     return _BOOLEANS.get(text.strip().lower())
 
 
 def spelled_as(text: str, words: Iterable[str]) -> str:
     """Returns the matching word, or the text unchanged. "True" matches "on", and "KEY_USE" matches "key-use"."""
-    meaning = _normalize(text)
-    meant = [word for word in words if _normalize(word) == meaning]
-    return str(meant[0]) if len(meant) == 1 else text
+    normalized = _normalize(text)
+    matches = [word for word in words if _normalize(word) == normalized]
+    return str(matches[0]) if len(matches) == 1 else text
 
 
 def _normalize(text: str) -> str | bool:

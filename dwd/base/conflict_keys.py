@@ -9,7 +9,7 @@ _ENDING = re.compile(r"[^/]+-[0-9a-f]{15}")
 
 
 def conflict_suffix(region: str, dot: int) -> str:
-    """Returns what is appended to the key of the write `dot`."""
+    """Returns the key suffix for a losing write. `dot` is the write's unique timestamp."""
     return f"{CONFLICT_MARK}{region}-{dot:015x}"
 
 

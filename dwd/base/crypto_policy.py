@@ -27,11 +27,11 @@ class KeyKind(StrEnum):
 
 
 AGE_DAYS_MAX = {KeyKind.KEYRING: 730, KeyKind.ACCESS_KEY: 365, KeyKind.CERTIFICATE: 398}
-"""A certificate may not be valid for longer than that."""
+"""The maximum age of each kind of key. For a certificate, it limits the validity period."""
 
 
 class Library(StrEnum):
-    """Each of these brings cryptographic code of its own into the process."""
+    """A library that brings its own cryptographic code into the process."""
 
     OPENSSL = "Python's OpenSSL"
     CRYPTOGRAPHY = "cryptography"
@@ -45,7 +45,7 @@ class Algorithm:
     use: str
     libraries: tuple[Library, ...]
     approved: bool
-    """FIPS 140-3 approves the algorithm. That says nothing of the code which carries it out."""
+    """Whether FIPS 140-3 approves the algorithm. That does not mean that its implementation is validated."""
     protects: bool = True
     """Whether security depends on it. If not, it serves only for identifiers or checksums."""
     spelled: tuple[str, ...] = ()

@@ -25,7 +25,7 @@ def code_points(text: str) -> str:
 
 
 def visible(text: str, keep: str = "", escape: Callable[[str], str] = code_points) -> str:
-    """Escapes control characters, and those that hide or reorder text. Those to `keep` stay.
+    """Escapes control characters and characters that hide or reorder text, except for those in `keep`.
 
     A second call changes nothing more, so a caller may escape a text early in order to measure it.
     """

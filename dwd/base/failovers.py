@@ -15,7 +15,7 @@ class FailoverKind(StrEnum):
     BACK = "back"
     """A failback. It works like PLANNED, but the source keeps its own clients."""
     DRAIN = "drain"
-    """As planned, but the source stays closed."""
+    """Works like PLANNED, but the source region stays closed to clients."""
     UNPLANNED = "unplanned"
     AUTOMATIC = "automatic"
 
@@ -45,7 +45,7 @@ class Failover:
     """One move of clients from `source` to `target`. Times are by the clock of the region that ran it."""
 
     name: str
-    """The region that ran it, and its job there."""
+    """Identifies the region that ran the failover, and the job there."""
     manner: FailoverKind
     source: RegionId
     target: RegionId
@@ -56,11 +56,11 @@ class Failover:
     """How long the source had been unresponsive when the failover began."""
     outcome: Outcome = Outcome.RUNNING
     rto_ms: int | None = None
-    """From the source's last writes until the switch was in force."""
+    """The recovery time: from the source's last writes until the switch took effect."""
     risk: Risk | None = None
     """The unreplicated writes, or None if unknown."""
     returned_unix_ms: int = 0
-    """When a fenced source had delivered all that was at risk, by its own clock."""
+    """When a fenced source finished delivering its unreplicated writes, by its own clock."""
 
     @property
     def is_risk_known(self) -> bool:

@@ -41,7 +41,7 @@ class ClusterFiles:
                         raise invalid_at(f"{name}:{line}", message, "keep only one")
             self.places.update((path, (name, line)) for path, line in lines.items())
             if document.pop("schema_version", 1) != 1:
-                raise self._invalid(("schema_version",), "only version 1 is supported", "upgrade dwctl")
+                raise self._build_error(("schema_version",), "only version 1 is supported", "upgrade dwctl")
             for section, entries in document.items():
                 self._add_section(section, entries, Path(source).parent)
 
@@ -57,7 +57,7 @@ class ClusterFiles:
         return "{}:{}".format(*self.places[known])
 
     def raise_problems(self, problems: Sequence[Any]) -> None:
-        """Raises InvalidArgument if there are any. Each has the fields of `Problem`."""
+        """Raises InvalidArgument listing the problems, if there are any. Each item needs the fields of `Problem`."""
         lines = [
             f"  {self.locate(problem.path)}: {'.'.join(problem.path)[:200]}: {problem.message}; {problem.hint}"
             for problem in problems[:PROBLEMS_MAX]
@@ -68,7 +68,9 @@ class ClusterFiles:
 
     def _add_section(self, section: str, entries: object, folder: Path) -> None:
         if not isinstance(entries, dict):
-            raise self._invalid((section,), "expected entries by name", "indent `NAME:` lines below it, or write {}")
+            raise self._build_error(
+                (section,), "expected entries by name", "indent `NAME:` lines below it, or write {}"
+            )
         self.sections.setdefault(section, {}).update(entries)
         for name, entry in entries.items():
             for key, value in entry.items() if isinstance(entry, dict) else ():
@@ -79,14 +81,14 @@ class ClusterFiles:
         keeps_stored = reference.pop("keep_stored", False) is True
         source, name = reference.popitem()
         if reference or not isinstance(name, str):
-            raise self._invalid(path, "invalid reference to a secret", REFERENCE_HINT)
+            raise self._build_error(path, "invalid reference to a secret", REFERENCE_HINT)
         if source == "from_env":
             if secret := os.environ.get(name, "").strip():
                 return secret
             if keeps_stored and name not in os.environ:
                 return None
             hint = suggest(name, os.environ.keys() - {name}, "export it, or use {from_file: PATH}")
-            raise self._invalid(path, f"the variable {name[:100]} is empty or not set", hint)
+            raise self._build_error(path, f"the variable {name[:100]} is empty or not set", hint)
         file = folder / name
         try:
             if file.is_file():  # refuses a credentials file; a pipe can be read only once
@@ -96,9 +98,9 @@ class ClusterFiles:
             if keeps_stored and isinstance(error, FileNotFoundError):
                 return None
             hint = "check the file; its path is relative to the cluster file"
-            raise self._invalid(path, f"cannot read {file}: {error.strerror}", hint) from None
+            raise self._build_error(path, f"cannot read {file}: {error.strerror}", hint) from None
 
-    def _invalid(self, path: KeyPath, message: str, hint: str) -> InvalidArgument:
+    def _build_error(self, path: KeyPath, message: str, hint: str) -> InvalidArgument:
         return invalid_at(self.locate(path), f"{'.'.join(path)[:200]}: {message}", hint)
 
 

@@ -80,13 +80,13 @@ class _Builder:
         if isinstance(event, yaml.AliasEvent):
             return self._expand(event)
         if len(path) > DEPTH_MAX:
-            raise self._invalid(event, "the value is nested too deeply", f"use at most {DEPTH_MAX} levels")
+            raise self._build_error(event, "the value is nested too deeply", f"use at most {DEPTH_MAX} levels")
         if event.tag not in {None, "tag:yaml.org,2002:str"}:
-            raise self._invalid(event, "YAML tags are not supported", "put a value that begins with ! in quotes")
+            raise self._build_error(event, "YAML tags are not supported", "put a value that begins with ! in quotes")
         value: Any
         if isinstance(event, yaml.ScalarEvent):
             if len(path) > 2 and not (event.value or event.style):  # a file cut after `policy:` must not remove it
-                raise self._invalid(event, f"{path[-1][:64]} has no value", "add one, or write null to remove it")
+                raise self._build_error(event, f"{path[-1][:64]} has no value", "add one, or write null to remove it")
             value = event.value if event.style or event.tag else _parse_scalar(self._read_text(event))
         elif isinstance(event, yaml.MappingStartEvent):
             value = self._build_mapping(path)
@@ -103,7 +103,7 @@ class _Builder:
     def _read_text(self, event: Any) -> str:
         text: str = event.value
         if not event.style and (text.startswith(("\u201c", "\u2018")) or text != text.strip("\xa0\ufeff\u200b")):
-            raise self._invalid(event, "found a typographic quote or an invisible character", "type the line again")
+            raise self._build_error(event, "found a typographic quote or an invisible character", "type the line again")
         return text
 
     def _build_mapping(self, path: KeyPath) -> dict[str, Any]:
@@ -111,10 +111,10 @@ class _Builder:
         inherited: dict[str, Any] = {}
         for event in self._read_children():
             if not hasattr(event, "value"):
-                raise self._invalid(event, "a key must be text", "put it in quotes")
+                raise self._build_error(event, "a key must be text", "put it in quotes")
             key = self._read_text(event)
             if key in mapping:
-                raise self._invalid(event, f"{key[:64]} is also on line {self.lines[*path, key]}", "keep only one")
+                raise self._build_error(event, f"{key[:64]} is also on line {self.lines[*path, key]}", "keep only one")
             self.lines[*path, key] = event.start_mark.line + 1
             value = self.build(next(self._events), (*path, key))
             if key != "<<" or event.style:
@@ -122,20 +122,20 @@ class _Builder:
                 continue
             for base in value if isinstance(value, list) else [value]:
                 if not isinstance(base, dict):
-                    raise self._invalid(event, "<< can merge only mappings", "refer to the anchor of a mapping")
+                    raise self._build_error(event, "<< can merge only mappings", "refer to the anchor of a mapping")
                 inherited = base | inherited
         return inherited | mapping
 
     def _expand(self, alias: Any) -> Any:
         if alias.anchor not in self._anchors:
-            raise self._invalid(alias, "the alias has no anchor", "put a value that begins with * in quotes")
+            raise self._build_error(alias, "the alias has no anchor", "put a value that begins with * in quotes")
         text = json.dumps(self._anchors[alias.anchor])
         self._expanded_characters += len(text)
         if self._expanded_characters > EXPANDED_CHARACTERS_MAX:
-            raise self._invalid(alias, "the aliases expand to too much text", "use fewer aliases")
+            raise self._build_error(alias, "the aliases expand to too much text", "use fewer aliases")
         return json.loads(text)
 
-    def _invalid(self, event: Any, message: str, hint: str) -> InvalidArgument:
+    def _build_error(self, event: Any, message: str, hint: str) -> InvalidArgument:
         return invalid_at(f"{self._source}:{event.start_mark.line + 1}", message, hint)
 
 

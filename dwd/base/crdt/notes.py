@@ -1,6 +1,6 @@
 """An observed-remove map of names to texts: the tags and locks of a version, or the settings of a bucket.
 
-An edit removes the notes that it has seen, and no others. So concurrent edits of different names both hold, and setting
+An edit removes only the entries (notes) that it has seen. So concurrent edits of different names both hold, and setting
 a name wins over removing it. Concurrent values of one name stand side by side until an edit has seen them all.
 
 Most versions are never edited. They have `UNEDITED`, which takes no room and loses every merge.
@@ -54,7 +54,7 @@ def edit_notes(notes: Notes, changes: Mapping[str, str | None], dot: Stamp) -> N
 
 
 def merge_notes(one: Notes, other: Notes) -> Notes:
-    """Returns all notes but those that one side has seen and removed."""
+    """Merges two maps, keeping every entry unless one side has seen and removed it."""
     return _build_notes(_select_surviving(one, other) | _select_surviving(other, one), (*one.seen, *other.seen))
 
 

@@ -2,8 +2,8 @@
 
 The write with the highest rank wins. Vectors do not decide that: they tell whether the winner knew what it replaces.
 
-Invariant: a write keeps the vector that it was made with. Were vectors joined in a merge, a winner would come to the
-loser's region claiming to have seen the loser, whose bytes would then go without a trace.
+Invariant: a write keeps the vector that it was made with. If merges joined vectors, a winner would reach the
+loser's region claiming to have seen the loser, whose bytes would then be lost without a conflict record.
 Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", 3.2.1.
 """
 
@@ -74,7 +74,7 @@ class Register:
 
     @property
     def newest(self) -> Stamp:
-        """The highest dot in it."""
+        """The latest timestamp (dot) of the write and its metadata edits."""
         return max((self.dot, *self.notes.seen))
 
 

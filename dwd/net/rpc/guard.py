@@ -239,7 +239,7 @@ class Guard(grpc.aio.ServerInterceptor):
                 request_id=request_id,
             )
         caller = _caller.get(None)
-        if caller is not None and caller.kind is not PeerKind.NODE:  # what nodes pass on is noted where it came in
+        if caller is not None and caller.kind is not PeerKind.NODE:  # the entry node records forwarded requests
             self._refusals.note(error, caller=str(caller), request=method)
         return error
 
@@ -272,7 +272,7 @@ def calling(peer: Peer) -> Iterator[None]:
 
 
 class PeerCache:
-    """Parses each certificate once. TLS has verified it; this only reads whom it names."""
+    """Caches the peer identity in each certificate. It does not verify certificates, because TLS already has."""
 
     def __init__(self, cluster_id: ClusterId) -> None:
         self._cluster_id = cluster_id

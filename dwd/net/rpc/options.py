@@ -73,7 +73,7 @@ def server_options(*, streams_per_connection: int, connections_max: int, wide_ar
 
 
 def channel_options(server_name: str, *, wide_area: bool = False) -> Options:
-    """`server_name` is the name the peer's certificate must carry, whatever address it is reached by."""
+    """Returns a channel's gRPC options. The peer's certificate must carry `server_name`, whatever its address."""
     options = (
         *_BOTH,
         ("grpc.ssl_target_name_override", server_name),

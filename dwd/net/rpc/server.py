@@ -48,7 +48,7 @@ class _ByName:
 
 
 class RpcServer:
-    """One listener. Add services, then `start`; owned by the event loop it is built on."""
+    """A gRPC listener that belongs to the event loop on which it is created. Add services, then call `start`."""
 
     def __init__(
         self,
@@ -151,14 +151,14 @@ class RpcServer:
         The cause may be a change of membership or role, or authorization data that is too stale.
         """
 
-        def judge(stream: LiveCall) -> DwError | None:
+        def find_denial(stream: LiveCall) -> DwError | None:
             try:
                 self._admission.check(stream.peer, stream.method)
             except DwError as error:
                 return error
             return None
 
-        return self._live.end_each(judge)
+        return self._live.end_each(find_denial)
 
     def close_all(self, error: DwError) -> int:
         """Ends all streams with `error`, and returns their number."""

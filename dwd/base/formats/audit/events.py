@@ -58,7 +58,7 @@ class AuditEvent:
     action: str
     """Such as "s3:PutObject" or "admin:CreateUser"."""
     door: str = ""
-    """Such as "s3", "rest", "admin" or "console"."""
+    """The API that served the request, such as "s3", "rest", "admin" or "console"."""
     user: str = ""
     credential: str = ""
     """The id of the access key, token or session, never its secret."""
@@ -106,7 +106,7 @@ def encode_event(act: AuditEvent) -> bytes:
 
 
 def decode_event(body: bytes) -> AuditEvent:
-    """Raises Corrupt for bytes that `encode_event` cannot have produced."""
+    """Decodes an event. Raises Corrupt for bytes that `encode_event` cannot have produced."""
     at_ms, (kind, outcome, *texts) = split_event(body)
     try:
         rest = dict(zip(TEXT_FIELDS[2:], texts, strict=True))

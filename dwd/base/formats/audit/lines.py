@@ -27,7 +27,7 @@ def header_line(cluster: ClusterId, first: int, last: int, selection: str = "") 
 
 
 def record_line(record: Record) -> str:
-    """Raises Corrupt."""
+    """Formats a record as one line of JSON. Raises Corrupt."""
     unix_ms, texts = split_event(record.body)
     chain = (record.stamp, record.node, record.previous.hex(), record.hash.hex())
     return _RECORD % (record.sequence, unix_ms, *map(_quoted, texts), *chain)

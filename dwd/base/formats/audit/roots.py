@@ -26,7 +26,7 @@ _NUMBERS = struct.Struct(">QQQQ")
 class Root:
     cluster: ClusterId
     number: int
-    """The first root has 1."""
+    """The root's sequence number, starting at 1."""
     first: int
     last: int
     """The sequence numbers of the records that it covers, both included."""

@@ -62,14 +62,14 @@ class _Outgoing(Generic[Message]):
         """Awaits a step that needs the connection. gRPC does not wake it when the channel closes in its handshake."""
         limit = asyncio.timeout(seconds)
 
-        def ended(_: object) -> None:
+        def expire_if_canceled(_: object) -> None:
             if self._call.cancelled():
                 with suppress(RuntimeError):  # the wait is over
                     limit.reschedule(0)
 
         try:
             async with limit:
-                self._call.add_done_callback(ended)
+                self._call.add_done_callback(expire_if_canceled)
                 _ = await step
         except TimeoutError as error:
             raise Unavailable("rpc.unreachable", "timed out connecting to the node") from error

@@ -102,7 +102,7 @@ class ServerStream(Generic[R, A, Message]):
             self._wake_writer()
 
     def fail(self, call: Call[R], error: Exception) -> None:
-        """Answer with a refusal."""
+        """Responds to the request with an error."""
         self.answer(call, self._rules.refusal(call.request, error))
 
     def carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
@@ -110,11 +110,11 @@ class ServerStream(Generic[R, A, Message]):
         if self._tasks is None:
             return
         try:
-            _ = self._tasks.spawn(self._carry_out(call, work), name="request")
+            _ = self._tasks.spawn(self._run_and_respond(call, work), name="request")
         except DwError as error:
             self.fail(call, error)
 
-    async def _carry_out(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
+    async def _run_and_respond(self, call: Call[R], work: Callable[[], Awaitable[A]]) -> None:
         try:
             answer = await work()
         except Exception as error:  # noqa: BLE001 - the edge: the peer must get an answer

@@ -52,7 +52,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
 
     @classmethod
     async def over(cls, connected: socket.socket) -> SocketCarrier:
-        """Take a connected socket over. `cut` closes it."""
+        """Creates a carrier that takes ownership of a connected socket. `cut` closes the socket."""
         _, carrier = await asyncio.get_running_loop().connect_accepted_socket(cls, connected)
         return carrier
 

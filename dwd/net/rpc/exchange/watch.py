@@ -11,7 +11,7 @@ from dwd.net.rpc.exchange.core.batches import Scattered
 
 
 class StallWatch:
-    """`stalled` is called once with the reason when one write has lasted for `seconds`."""
+    """A write timer that calls `stalled` once, with the reason, when a single write has taken `seconds`."""
 
     def __init__(self, seconds: float, stalled: Callable[[Unavailable], None]) -> None:
         self._seconds, self._stalled = seconds, stalled

@@ -1,9 +1,11 @@
 """Chooses the route to each node. It sends no probes while all nodes respond.
 
-A node that falls silent is tested on a new connection, with a message of many packets both ways: pings pass links that
-lose everything else. If that stalls, other routes are tried beside it. One of them is taken only if it works while the
-present one still does not, so a node that is merely slow, or has just started, keeps its route.
-So does one whose link only loses some packets: a change ends every call, and new connections suffer most from loss.
+An unresponsive node is probed on a new connection. The probe spans many packets in both directions, because pings pass
+links that lose everything else. If it stalls, other routes are probed in parallel. The route changes only if another
+works while the current route still fails. So a slow or newly started node keeps its route.
+
+A node with a merely lossy link also keeps its route. A change ends every call, and new connections suffer most from
+packet loss.
 
 Invariant: no route leads through a node whose own route leads through its target.
 """
@@ -33,7 +35,7 @@ from dwd.pb.rpc.v1 import routes_pb2_grpc as wire
 from dwd.runtime.tasks import Tasks
 
 PADDING = bytes(20 * KIB)
-"""More than two jumbo frames."""
+"""The payload of a probe, which is larger than two jumbo frames."""
 TEST_SECONDS = 2.0
 HEAD_START_SECONDS = 0.25
 """The current route's head start over alternatives, and its minimum grace period after one of them works."""
@@ -92,7 +94,9 @@ class _Peer:
 
 
 class Routes:
-    """Implements `Directory` for its own `channels`. `direct` has the addresses of the nodes themselves."""
+    """The routing table, which serves as the `Directory` of its `channels`. `direct` supplies the nodes' real
+    addresses.
+    """
 
     def __init__(
         self,
@@ -145,7 +149,7 @@ class Routes:
         return None if peer.failures else peer.route
 
     async def close(self) -> None:
-        """Closes the channels too."""
+        """Stops probing, and closes all channels and tunnels."""
         await self._tasks.close()
         await self.channels.close()
         for peer in self._peers.values():
@@ -165,13 +169,13 @@ class Routes:
             pause = backoff.exponential(peer.failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
             left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
             if peer.is_suspected and left <= 0:
-                tells, peer.is_urgent, peer.tells = peer.tells, False, False
+                probes_reverse, peer.is_urgent, peer.tells = peer.tells, False, False
                 with suppress(NotFound):  # this node is not yet in its own directory
                     self.channels.expect_loss(self._direct.address(node), self._direct.address(self._own))
                 if self.is_overloaded(node) and await self._still_answers(node, ChannelKind.URGENT, OVERLOADED_SECONDS):
                     peer.failures, peer.tested_at = 0, self._clock.monotonic()
                 else:
-                    await self._test(node, peer, suspected=tells)
+                    await self._test(node, peer, suspected=probes_reverse)
                 peer.is_suspected = peer.is_urgent
                 continue
             with suppress(TimeoutError):
@@ -215,40 +219,40 @@ class Routes:
             report(node)
 
     async def _find_route(self, node: NodeId, peer: _Peer, *, suspected: bool) -> Route | None:
-        present = peer.route
+        current = peer.route
         async with Tasks("rpc.routes.test", log_failure) as tasks:
 
             def start_test(route: Route) -> asyncio.Task[bool]:
                 return tasks.spawn(self._probe_route(node, route, suspected=suspected), name="test")
 
-            first = start_test(present)
-            tests, paths = {first: (present, self._clock.monotonic())}, {self._path(present)}
+            first = start_test(current)
+            tests, paths = {first: (current, self._clock.monotonic())}, {self._path(current)}
             if await _first_success([first], HEAD_START_SECONDS):
-                return present
+                return current
             still_open = tasks.spawn(self._still_answers(node, ChannelKind.BULK, TEST_SECONDS), name="test")
-            detour_works = tasks.spawn(self._is_working_detour(node, present), name="test")
-            routes, winner = (present, *self._list_alternatives(node, present, peer.failures)), None
+            detour_works = tasks.spawn(self._is_working_detour(node, current), name="test")
+            routes, winner = (current, *self._list_alternatives(node, current, peer.failures)), None
             while winner is None:
-                for route in routes:  # one is tried again once its intermediary is reached in another way
+                for route in routes:  # a route is retried once its intermediary is reached in another way
                     if (path := self._path(route)) not in paths:
                         paths.add(path)
                         tests[start_test(route)] = route, self._clock.monotonic()
                 winner = await _first_success(tests, LOOK_SECONDS)
                 if winner is None and all(task.done() and not task.result() for task in tests):
-                    return present if await detour_works else None
+                    return current if await detour_works else None
             route, began = tests[winner]
             grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
-            is_far = len(self._path(route)) > len(self._path(present)) + 1  # so long a way does not win by chance
-            if route == present or (not is_far and await _first_success([first, start_test(present)], grace)):
-                return present
+            is_far = len(self._path(route)) > len(self._path(current)) + 1  # a long detour does not win by chance
+            if route == current or (not is_far and await _first_success([first, start_test(current)], grace)):
+                return current
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
             best = next(route for route in routes if route in worked)
             if best != DIRECT:
                 peer.poor_at = self._clock.monotonic()
                 self._notify_watchers()
             is_lossy = still_open.done() and still_open.result()
-            if is_lossy and await _first_success([first, *map(start_test, [present] * LOSSY_TESTS)], TEST_SECONDS):
-                return present
+            if is_lossy and await _first_success([first, *map(start_test, [current] * LOSSY_TESTS)], TEST_SECONDS):
+                return current
             return best
 
     def _list_alternatives(self, node: NodeId, present: Route, failures: int) -> list[Route]:

@@ -49,10 +49,13 @@ Dial = Callable[[], AbstractAsyncContextManager[Pipe]]
 
 
 class Tunnel:
-    """Listens from its creation until `close`. `address` is for gRPC, in this process and in its gateway workers."""
+    """A local socket that forwards connections through `dial`, from its creation until `close`.
+
+    gRPC channels in this process and in its gateway workers connect to `address`.
+    """
 
     def __init__(self, dial: Dial) -> None:
-        """Raises OSError."""
+        """Starts listening. Raises OSError."""
         name = f"dwd-tunnel-{secrets.token_hex(8)}"
         self.address, self._dial = TUNNEL + name, dial
         self._socket = socket.create_server(f"\0{name}", family=socket.AF_UNIX)
@@ -145,7 +148,7 @@ async def through(channels: Channels, via: NodeId, node: NodeId) -> AsyncIterato
 
 
 async def join(one: Pipe, other: Pipe) -> None:
-    """Copies both ways until either ends. Each way holds one read, so a slow receiver slows its sender."""
+    """Copies data both ways until either pipe ends. Only one read is buffered each way, which gives backpressure."""
 
     async def copy(source: Pipe, target: Pipe) -> None:
         with suppress(OSError, DwError):
