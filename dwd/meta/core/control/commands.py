@@ -148,8 +148,9 @@ RETURN_DEVICE_VERSION = 20
 
 @frozen
 class ReturnDevice:
-    """Makes a device active on the node where its disk was found. With `even_retired`, a retired device returns too,
-    and is then draining.
+    """Activates a device on the node where its disk was found.
+
+    With `even_retired`, a retired device also returns, and is then draining.
 
     Refused: NotFound; Conflict meta.device_elsewhere (it works on another node); Conflict meta.device_gone (it is
     retired, or this node is leaving).
@@ -324,7 +325,7 @@ class SetAccessKeyState:
 
 @frozen
 class ChangeIam:
-    """Creates the key and makes the edits in their order, all or nothing. So a key never exists without its limits.
+    """Creates `key` and applies the edits in order, atomically, so that a key never exists without its limits.
 
     Refused: NotFound iam.not_found; AlreadyExists iam.exists; Conflict iam.in_use; Busy iam.limit; as CreateAccessKey.
     """
@@ -598,7 +599,7 @@ class RevokeOperator:
 OperatorCommand = AddOperator | RenewOperator | RevokeOperator
 
 
-# Commands about API tokens. All need a control that has them (dwd.meta.core.control.api_tokens).
+# Commands about API tokens. All need a control group version that supports them (dwd.meta.core.control.api_tokens).
 
 
 @frozen
@@ -742,8 +743,9 @@ class LeaseJob:
 
 @frozen
 class ReportJob:
-    """Reports a step's progress and renews the lease. `lease_ms` 0 gives the job back. A job never returns to an
-    earlier step. Refused: Conflict job.fenced, InvalidArgument.
+    """Reports a step's progress and renews the lease, or releases the lease if `lease_ms` is 0.
+
+    A job never returns to an earlier step. Refused: Conflict job.fenced, InvalidArgument.
     """
 
     job: JobId

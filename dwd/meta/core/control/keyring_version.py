@@ -15,7 +15,7 @@ def present_version(reader: Reader) -> int:
 
 
 def require_present(control: Control, box: bytes) -> None:
-    """Raises Busy meta.keyring_stale unless the box is encrypted with the current version."""
+    """Raises Busy meta.keyring_stale unless the ciphertext `box` uses the current keyring version."""
     if len(box) >= OVERHEAD_BYTES:
         require_keyring(control, box_version(box))
 

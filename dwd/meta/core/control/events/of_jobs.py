@@ -97,7 +97,7 @@ def _find_subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str
             yield subjects.group(int(value))
         elif name == "group" and value == "control":
             yield subjects.group(CONTROL_GROUP)
-        elif name in _NODES and "/" in value:  # a place of bucket.copy
+        elif name in _NODES and "/" in value:  # a source or target of bucket.copy
             yield subjects.bucket(value.partition("/")[0])
         elif name in _NODES:
             yield from _find_node_subject(reader, value)

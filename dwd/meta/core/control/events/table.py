@@ -36,7 +36,7 @@ VERSION = 15
 KEPT_MS = 30 * DAY_MS
 GAP_MS_MAX = DAY_MS
 ROWS_MAX = 300_000
-"""Both tables together hold at most so many rows."""
+"""The maximum number of rows in both tables together."""
 BUCKET_WINDOW_VERSION = 19
 BUCKET_WINDOW_EVENTS = 50_000
 """The number of later events after which a `bucket.*` event is deleted, so clients cannot fill the table."""

@@ -24,7 +24,7 @@ CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled",
 MINIO_USER, MINIO_USER_VERSION = "minio-compatible", 20
 YES = "yes"
 STS_USER = "_sts"
-"""Its keys seal session tokens, and it owns the buckets that sessions of roles create."""
+"""The internal user whose keys encrypt session tokens. It owns the buckets that role sessions create."""
 BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
 Attributes = Mapping[str, str]
 

@@ -2,7 +2,7 @@
 
     iam   kind, name, attribute | value
 
-Hazard: references are checked only for changes made in this region. A merge can leave one without its target.
+Hazard: references are checked only for changes made in this region. A merge can leave a dangling reference.
 """
 
 from __future__ import annotations

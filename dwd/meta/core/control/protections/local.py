@@ -22,7 +22,7 @@ from dwd.meta.core.tx import At, Reader, has_version
 
 @frozen
 class Classified:
-    """The classification of a name before a command."""
+    """The classification of a bucket name before a command is applied."""
 
     name: str
     before: Classification
