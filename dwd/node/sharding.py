@@ -1,4 +1,4 @@
-"""Builds what measures and balances the shards."""
+"""Builds the components that measure and balance the shards."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Checks that nothing is broken or under way. Otherwise timeouts are running, and every worker has to keep polling."""
+"""Detects the steady state, in which nothing is broken or in progress.
+
+Outside that state, timeouts are running, so every worker must keep polling.
+"""
 
 from __future__ import annotations
 

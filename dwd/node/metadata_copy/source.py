@@ -51,7 +51,7 @@ class Cut:
 
     @property
     def content(self) -> object:
-        """Compares equal while there is nothing new to write."""
+        """A value that stays equal between cuts as long as there is nothing new to write."""
         positions = [(group, status.replica, status.applied) for group, status in self.groups.items()]
         return () if self.superseded else (positions, self.nodes, self.devices, self.node_files)
 
@@ -161,5 +161,8 @@ class CopySource:
 
 
 def _is_only_voter(status: GroupStatus) -> bool:
-    """Learners do not count, because the group acknowledges writes however far they lag."""
+    """Returns whether this replica is the group's only voter.
+
+    Learners do not count, because the group acknowledges writes however far they lag.
+    """
     return [peer.replica for peer in status.configuration.members if peer.role is MemberRole.VOTER] == [status.replica]

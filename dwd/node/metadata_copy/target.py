@@ -86,12 +86,12 @@ class CopyTarget:
         self.scope: Scope | None = None
         self.file_system = 0
         self.is_active = False
-        """The device has a copy, or is getting one."""
+        """Whether the device has a copy, or is getting one."""
         self.has_copy = False
         self.logged_at = self.committed_at = -math.inf
         """The monotonic times of the newest cut whose entries are written, and of the newest that can be restored."""
         self.wants_cut = False
-        """A task has ended, and the next step need not wait for the next tick."""
+        """Whether a task has ended, so that the next step need not wait for the next tick."""
         self._calls = DiskCalls()
         self._writer: CopyWriter | None = None
         self._update, self._snapshot = _Activity(RETRY_SECONDS_MAX), _Activity(SNAPSHOT_RETRY_SECONDS_MAX)
@@ -226,7 +226,10 @@ class CopyTarget:
         return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY, file_system
 
     async def _send(self, request: Request) -> Reply:
-        """Prefers the device's process, because a thread that hangs with its disk keeps the daemon from exiting."""
+        """Sends a request to the copy's directory, through the device's process if it has one.
+
+        A process is preferred because a thread that hangs with its disk keeps the daemon from exiting.
+        """
         if isinstance(self.opened, DeviceProcess):
             return await self.opened.call(DeviceServer.copy_metadata, request)
         return await self._directory.handle(request)

@@ -38,7 +38,7 @@ UNNEEDED_TICK_SECONDS = 3.0
 FILES_SECONDS = 3.0
 SIZES_SECONDS = 30.0
 LATE_DEVICES_SECONDS = 30.0
-"""After a start, a device that is still opening may have the second copy. Another one is begun only after this."""
+"""How long after startup a second copy is not begun, because a device that is still opening may have it."""
 STOP_SECONDS = 2.0
 DELETES_HELD_SECONDS_MAX = 3600.0
 _LEAVING = frozenset({DeviceState.DRAINING, DeviceState.RETIRED, DeviceState.LOST})
@@ -60,7 +60,7 @@ class MetadataCopy:
         self.idle_seconds = TICK_SECONDS
         self._known: dict[tuple[DeviceId, Path], CopyTarget] = {}
         self._targets: list[CopyTarget] = []
-        """Those of the known targets whose devices are open and writable."""
+        """The known targets whose devices are open and writable."""
         self._node_files: NodeFiles | None = None
         self._sizes: dict[GroupId, int] = {}
         self._files_read_at = self._sizes_read_at = -math.inf
@@ -75,7 +75,7 @@ class MetadataCopy:
     async def open(
         cls, context: NodeContext, host: Host, log: RaftLog, view: ControlView, devices: OpenDevices
     ) -> AsyncIterator[MetadataCopy]:
-        """Copies the last changes on exit, so it must be left before the host stops."""
+        """Opens the worker. It copies the last changes on exit, so the context must be exited before the host stops."""
         root, cluster = context.paths.groups, context.identity.cluster_id
         source = CopySource(host=host, log=log, files=context.files, root=root, vfs=context.vfs, cluster=cluster)
         with closing(source):

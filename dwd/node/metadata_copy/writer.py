@@ -37,7 +37,7 @@ LOG_SHARE_MAX = 1 / 8
 """The log's size relative to the snapshots. It bounds the space, the time of a restore and the cost of snapshots."""
 LOG_BYTES_MIN = MIB
 SPARE_SEGMENTS_MAX = 64
-"""Each snapshot begins a log segment, and so does each restart."""
+"""The number of extra log segments that are tolerated. Each snapshot and each restart begins a segment."""
 SHRUNK_SHARE = 0.75
 SNAPSHOT_AGE_MS_MIN = 60_000
 SNAPSHOT_AGE_MS_MAX = 7 * DAY_SECONDS * 1000
@@ -153,7 +153,10 @@ class CopyWriter:
         self._groups[group] = copy
 
     async def _is_prefix(self, copy: GroupCopy, status: GroupStatus) -> bool:
-        """Detects a copy with entries that the node lost, such as one that was absent during a restore."""
+        """Returns whether the copy is a prefix of the node's log.
+
+        A copy may have entries that the node lost, for example if its device was absent during a restore.
+        """
         if copy.replica != status.replica or copy.index > status.applied:
             return False
         if copy.group in self._unverified:

@@ -37,7 +37,7 @@ CALL_SECONDS = 30.0
 GRACE_SECONDS = 1.0
 """How long a caller waits past its deadline, because the other side knows the call's outcome better."""
 STALL_SECONDS = 3_600.0
-"""This is long because the supervisor detects hung processes, so streams need not."""
+"""The stream stall timeout. It is long because the supervisor already detects hung processes."""
 CALLS_MAX = 8_192
 WINDOW_BYTES = 256 * MIB
 

@@ -95,7 +95,7 @@ class WorkerProcess:
         self.lag_seconds: float = 0.0
         """The median delay of the last heartbeats, which a single pause does not raise."""
         self.on_crash: Callable[[int], None] = lambda _: None
-        """Is called with the number of a worker that has served and then exits without being drained."""
+        """Called with the number of a worker that has served requests and then exits without being drained."""
 
     async def run(self) -> None:
         """Keeps the worker running until `stop` is called and the process has exited."""

@@ -53,7 +53,7 @@ class Listeners:
     addresses: NodeAddresses
     context: FeatureContext
     after_drain: AsyncExitStack
-    """It unwinds after the listeners have closed, and before the features stop."""
+    """Cleanup that runs after the listeners have closed, and before the features stop."""
 
     @classmethod
     @asynccontextmanager

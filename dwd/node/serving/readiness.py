@@ -34,7 +34,7 @@ AGAIN_SECONDS = 0.05
 LEADERLESS_SECONDS = 5.0
 """How long to wait for a leaderless group. It must not keep all its nodes from serving the other groups."""
 OUT_OF_SPACE_SECONDS = 5.0
-"""A node needs a moment to release its ballast file."""
+"""How long the disk must be full before the node is unready. A node needs a moment to release its ballast file."""
 NAMED_MAX = 5
 _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ_ONLY})
 

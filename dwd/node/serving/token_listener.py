@@ -39,6 +39,7 @@ class TokenAdmission:
         return bearer_of(require_in_force(word, self._view.api_token(token), None, self._clock.unix_ms()))
 
     def keep_rate(self, peer: Peer) -> None:
+        """Raises an error if the peer has exceeded its rate limit."""
         if error := self._rates.refusal(peer.name, self._clock.monotonic(), "rpc.too_many_calls"):
             raise error
 

@@ -36,14 +36,14 @@ def _read_key(environment: Mapping[str, str]) -> AccessKey | None:
         return None
     if not key_id or not secret:
         hint = f"set both {KEY_ID} and {KEY_SECRET}, or neither for a generated key"
-        raise _refuse(f"{KEY_SECRET if key_id else KEY_ID} is empty or not set", hint)
+        raise _variable_error(f"{KEY_SECRET if key_id else KEY_ID} is empty or not set", hint)
     key = AccessKey(id=key_id, secret=secret)
     try:
         check_given_key(key)
     except InvalidArgument as error:
         if error.code == "key.bad_secret":
-            raise _refuse(f"{KEY_SECRET} is not valid", error.message) from None
-        raise _refuse(f"{KEY_ID} is not valid", f"allowed: {error.fields['allowed']}") from None
+            raise _variable_error(f"{KEY_SECRET} is not valid", error.message) from None
+        raise _variable_error(f"{KEY_ID} is not valid", f"allowed: {error.fields['allowed']}") from None
     return key
 
 
@@ -53,12 +53,12 @@ def _read_value(environment: Mapping[str, str], variable: str) -> str | None:
     if not environment.get(file_variable):
         return value and value.strip()
     if value:
-        raise _refuse(f"both {variable} and {file_variable} are set", "unset one of them")
+        raise _variable_error(f"both {variable} and {file_variable} are set", "unset one of them")
     try:
         return read_secret(Path(environment[file_variable]))
     except OSError as error:
         hint = "name a file that this user can read, and that contains only the value"
-        raise _refuse(f"cannot read the file in {file_variable}: {error.strerror}", hint) from None
+        raise _variable_error(f"cannot read the file in {file_variable}: {error.strerror}", hint) from None
 
 
 def _read_buckets(environment: Mapping[str, str]) -> tuple[str, ...]:
@@ -68,9 +68,9 @@ def _read_buckets(environment: Mapping[str, str]) -> tuple[str, ...]:
             NEW_BUCKET_NAME.check(name)
         except InvalidArgument as error:
             message = f"{name[:64]!r} in {BUCKETS} is not a valid bucket name"
-            raise _refuse(message, f"allowed: {error.fields['allowed']}") from None
+            raise _variable_error(message, f"allowed: {error.fields['allowed']}") from None
     return names
 
 
-def _refuse(message: str, hint: str) -> InvalidArgument:
+def _variable_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("quickstart.variable", message, hint=hint)

@@ -29,7 +29,7 @@ from dwd.objects.values import Caller
 OPERATOR_NAME = "quickstart"
 RETRY_SECONDS_MAX = 60
 _CLIENT = "dwctl"
-"""It runs as a program, and the daemon never imports it."""
+"""The client's package name. The client runs as a subprocess, and the daemon never imports it."""
 _TEMPORARY = (Exit.UNAVAILABLE, Exit.OUTCOME_UNKNOWN)
 
 _log = structlog.get_logger("dwd.node")
@@ -87,7 +87,10 @@ async def _run_dwctl(*arguments: str) -> int:
 
 
 async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
-    """Replaces the key that the variables named before. An ID is recorded before its key exists, so none is missed."""
+    """Replaces the access key that the environment specified before.
+
+    A key's ID is recorded before the key is created, so no old key is ever missed.
+    """
     own_ids = {row.access_key for row in (await users.user_view(context, FIRST_USER)).keys}
     is_current = False
     with suppress(NotFound):

@@ -92,7 +92,7 @@ def prepare(
 
 
 def read_given_key_id(folder: Path) -> str:
-    """Returns an empty string if the environment never gave a key."""
+    """Returns the ID of the key that the environment last specified, or an empty string."""
     return (folder / GIVEN_KEY_ID).read_text() if portable.exists(folder / GIVEN_KEY_ID) else ""
 
 

@@ -1,4 +1,4 @@
-"""Starts and supervises a node's shard processes, and gives each shard to the one that has the fewest."""
+"""Starts and supervises a node's shard processes, and assigns each shard to the process with the fewest shards."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ from dwd.runtime.tasks import Tasks
 CONNECTIONS = 4
 """Requests that one process works on at a time, so that a shard's checkpoint does not hold up the others."""
 SILENCE_SECONDS = 4
-"""A silent process stalls its shards, and killing it aborts no request. So it gets less time than a gateway worker."""
+"""The heartbeat timeout of a shard process.
+
+It is shorter than a gateway worker's, because a hung process stalls its shards, and killing it aborts no request.
+"""
 
 _REPLACED = metrics.counter(
     "dwd.shards.processes.replaced",

@@ -1,6 +1,6 @@
 """Runs a shard process until its daemon disconnects.
 
-It exits without closing its databases, because nobody would hear of a sync that fails then.
+It exits without closing its databases, because a failed sync could no longer be reported.
 """
 
 from __future__ import annotations

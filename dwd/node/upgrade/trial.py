@@ -53,7 +53,7 @@ _COUNTED = ("groups", "entries", "devices", "fragments")
 
 @dataclass(slots=True, kw_only=True)
 class TrialResult:
-    """`notes` list what was not tried, and problems that would be repaired automatically."""
+    """The outcome of a trial. `notes` lists skipped checks, and problems that would be repaired automatically."""
 
     faults: list[Fault] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)

@@ -148,9 +148,7 @@ RETURN_DEVICE_VERSION = 20
 
 @frozen
 class ReturnDevice:
-    """Activates a device on the node where its disk was found.
-
-    With `even_retired`, a retired device also returns, and is then draining.
+    """Activates a device on the node that found its disk. With `even_retired`, a retired device returns as draining.
 
     Refused: NotFound; Conflict meta.device_elsewhere (it works on another node); Conflict meta.device_gone (it is
     retired, or this node is leaving).
