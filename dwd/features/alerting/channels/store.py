@@ -15,7 +15,7 @@ from dwd.net.keys.keyring import Keyring
 KIND = "alert.channel"
 CHANNELS_MAX = 64
 BYTES_MAX = PAGE_BYTES // 2
-"""All channels together stay well within the one page that `known` reads."""
+"""The size limit of all channels together. They must fit easily in the single page that `known` reads."""
 
 
 class ChannelStore:
@@ -39,7 +39,7 @@ class ChannelStore:
         return self._opened(name, self._read_local().get(name))
 
     async def open(self, name: str) -> tuple[Channel, Secrets]:
-        """Does what `open_known` does, with the newest revision."""
+        """Returns the newest revision of a channel and its secrets. Raises the same errors as `open_known`."""
         return self._opened(name, await self._records.find(name))
 
     async def all(self) -> tuple[Channel, ...]:

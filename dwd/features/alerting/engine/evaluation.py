@@ -27,12 +27,12 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ROUND_SECONDS = 2.0
 FOLLOWER_SECONDS = 30.0
-"""Other nodes only wait to be woken by an election."""
+"""The polling interval of nodes that do not lead. An election wakes them."""
 WATCHING_SECONDS = 30.0
 JUDGEMENT_SECONDS = 20.0
 """Older results are discarded, because the process must have stalled since it computed them."""
 UNWRITABLE_SECONDS = 30.0
-"""Control counts as unwritable once every write of its leader has failed for this long."""
+"""The control group counts as unwritable once all its leader's writes have failed for this long."""
 OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
 """The rules that the engine evaluates itself, without metrics."""
 
@@ -80,7 +80,7 @@ class Evaluation:
 
     @property
     def quiet_seconds(self) -> float:
-        """Skips the rounds in which no rule falls due, unless an alert may have to be sent."""
+        """How long the worker may sleep. It skips rounds with no due rule, unless an alert may have to be sent."""
         if self._tenure is None:
             return UNTIL_CHANGE
         if self._store.last.alerts or self._store.last.incidents:

@@ -24,7 +24,7 @@ ASKED_MAX = 8
 SHORT_TERM_TIMEOUTS = 12
 """A term is short if it ends within this many election timeouts, of at least a second each."""
 SHORT_TERMS_MAX = 5
-"""After this many short terms in a row, a node with a full disk counts a new leader only once it has lasted."""
+"""After this many consecutive short terms, a node with a full disk ignores a leader until its term is not short."""
 
 
 class ControlQuorum:
@@ -47,6 +47,7 @@ class ControlQuorum:
         return not self._are_leaders_resigning() and leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
 
     def votes(self) -> bool:
+        """Returns whether this node is a voter of the control group."""
         return self._node in self._voters()
 
     async def is_speaker(self) -> bool:
@@ -89,6 +90,7 @@ class OutageFile:
         return await asyncio.to_thread(self._load)
 
     async def keep(self, known: Outage | None) -> None:
+        """Saves the outage, or deletes the file if `known` is None."""
         await asyncio.to_thread(self._save, known)
 
     def _load(self) -> Outage | None:

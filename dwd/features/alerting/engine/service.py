@@ -38,7 +38,7 @@ class AlertSnapshot:
         return next((incident for incident in self.stored.incidents.values() if alert.number in incident.alerts), None)
 
     def unheard_rules(self) -> tuple[str, ...]:
-        """Returns the critical rules whose alerts go to no channel, unless a route asks for some label's value."""
+        """Returns the critical rules whose alerts reach no channel, ignoring routes that require a label's value."""
         ordered = policies.in_order(self.stored.policies)
         rules = in_force(self.config.rules, self.stored.tunings).values()
         samples = (Alert(rule=rule.name, labels=(), severity=rule.severity, since_unix_ms=0) for rule in rules)
@@ -99,9 +99,9 @@ class AlertService:
         raise NotFound("alert.not_found", f"alert {name} not found", hint="see `dwctl alert list`")
 
     async def send(self, key: str, report: Notification) -> int:
-        """Puts a report into the outbox of each channel that takes reports, and returns how many those are.
+        """Queues a report for each channel that accepts reports, and returns the number of those channels.
 
-        The same key within 40 days does nothing, and gives 0. Raises InvalidArgument for a report that is too large.
+        Repeating a key within 40 days does nothing, and returns 0. Raises InvalidArgument if the report is too large.
         """
         channels = [channel.name for channel in self.config().channels if channel.reports]
         return await self.store.change(lambda draft: outbox.post(draft, key, report, channels))

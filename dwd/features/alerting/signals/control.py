@@ -24,7 +24,7 @@ from dwd.objects.transfer.core.progress import decode_status
 
 STALLS_VERSION = 19
 SAVED_AFTER_MS = 60_000
-"""Shorter stalls are not worth a write."""
+"""The minimum duration of a stall that is saved. Shorter stalls are not worth a write."""
 _GRACE_STEP = 2
 """The step in which a CA rotation waits for operators. In the others it waits for nodes and regions."""
 

@@ -27,7 +27,7 @@ class Kind(Enum):
 
     @property
     def keeps_incidents(self) -> bool:
-        """The vendor merges triggers by their dedup key, and reminds people itself."""
+        """Whether the vendor merges triggers by their dedup key, and sends its own reminders."""
         return self in {Kind.PAGERDUTY, Kind.OPSGENIE}
 
 

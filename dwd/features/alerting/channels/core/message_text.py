@@ -20,9 +20,9 @@ _NO_ESCAPES: Mapping[int, str] = MappingProxyType({})
 
 
 def fitted(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES) -> str:
-    """Escapes a text, and cuts it between two characters so that it fits.
+    """Escapes a text, and truncates it at a character boundary to fit in `bytes_max`.
 
-    Vendors count characters in different ways, and none counts more of them than UTF-8 has bytes.
+    The limit is in UTF-8 bytes, because vendors count characters differently, but never count more than that.
     """
     text = visible(text[: bytes_max + 1], keep="\n\t")
     if len((whole := text.translate(escapes)).encode()) <= bytes_max:

@@ -49,7 +49,7 @@ class Notification:
     dedup_key: str
     """Names the incident. Its triggers, its acknowledgement and its resolution have the same key."""
     delivery_id: str
-    """Names this message, and stays the same when it is sent again. Receivers drop repeats by it."""
+    """The message's ID, which stays the same across retries. Receivers use it to drop duplicates."""
     cluster: str
     title: str
     severity: Severity

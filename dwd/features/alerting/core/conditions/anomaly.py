@@ -25,7 +25,7 @@ SAMPLES_MIN = 100
 SEASONS_MIN = 3
 """The fewest values whose median ignores an outlier."""
 TO_DEVIATION = 1.4826
-"""Makes the median of absolute residuals the standard deviation, where they are normally distributed."""
+"""The factor that converts the median absolute residual to a standard deviation, for a normal distribution."""
 SPREAD_SHARE_MIN = 0.1
 """The minimum spread as a share of the baseline, because busy hours vary more than quiet ones."""
 EVERY_SECONDS = 300

@@ -84,7 +84,10 @@ class Readings:
 
 
 class Condition(Protocol):
-    """A test on metrics that raises alerts. `str` describes it in words."""
+    """A test on metrics that raises alerts. `str` describes it in words.
+
+    `needs` returns the metric queries to run, and `judge` evaluates their results.
+    """
 
     @property
     def labels(self) -> tuple[str, ...]:

@@ -17,7 +17,10 @@ LIVE_SECONDS = 4
 """The evaluation interval for gauges. It is short, because their values are read live."""
 SAMPLED_SECONDS = 20
 JUDGEMENTS_IN_WINDOW = 60
-"""A long window is read from disk, and changes little from one sample to the next."""
+"""About how many times a signal is evaluated per window.
+
+A long window is read from disk, and changes little from one sample to the next.
+"""
 
 
 class Unit(Enum):

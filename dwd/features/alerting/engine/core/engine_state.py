@@ -26,7 +26,7 @@ JUMP_MS = 2_000
 CHANGE_BYTES = 600 * 1024
 """A round stops once it has written about this much, and the next one goes on. A command holds 1 MiB."""
 RESERVE_BYTES = 200 * 1024
-"""It may write this much more for the first messages of new incidents."""
+"""The extra bytes that a round may write for the first messages of new incidents."""
 
 
 @frozen

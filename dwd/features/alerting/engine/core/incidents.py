@@ -1,10 +1,10 @@
 """Groups alerts into incidents, and decides which notifications each channel receives.
 
 Invariants:
-* a channel that is sent the trigger of an incident is sent its resolution, whatever is muted or changed meanwhile;
-* an incident that is acknowledged, or that a pager was told of, takes no new alerts. They open another one: a pager
-  stays quiet about a dedup key that it knows, and dwd does not hear of an acknowledgement made there.
-  Only in a storm do they join the latest one that paged.
+* a channel that is sent an incident's trigger is also sent its resolution, despite any later muting or change;
+* an incident that is acknowledged, or was sent to a pager, accepts no new alerts. They open a new incident, because a
+  pager ignores a known dedup key, and dwd does not see acknowledgments made in the pager. Only in an alert storm do
+  they join the latest incident that paged.
 """
 
 from __future__ import annotations

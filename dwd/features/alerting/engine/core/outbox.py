@@ -44,7 +44,7 @@ PER_CHANNEL_MAX = 500
 TEXT_CHARACTERS_MAX = 200
 POSTED_KEPT_MS = 40 * DAY_MS
 REPORT_BYTES_MAX = 220 * KIB
-"""A record holds 512 KiB, and writes each byte of an attachment as two."""
+"""The size limit of a report. A record holds 512 KiB, and encodes each attachment byte as two bytes."""
 MESSAGE_BYTES = 600
 DELIVERY_BYTES = 600
 """The fixed overhead of a message record and a delivery record, without their texts."""

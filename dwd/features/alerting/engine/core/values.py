@@ -149,7 +149,7 @@ class Delivery:
 
     @property
     def stream(self) -> tuple[str, str]:
-        """Deliveries of one stream are made in the order of their numbers."""
+        """The channel and dedup key. Deliveries that share both are made in the order of their numbers."""
         return self.channel, self.dedup_key
 
 
@@ -205,7 +205,7 @@ class RuleOverride:
 
 @frozen
 class Posted:
-    """Remembers that a report went into the outbox, so that it does so once."""
+    """Records that a report was queued, so that it is queued only once."""
 
     key: str
     steady_ms: int

@@ -30,7 +30,7 @@ TAGS_MAX = 20
 COMMAND_MAX = 2_000
 LABELS_MAX = 16
 LABEL_MAX = 180
-"""With these the details stay below their limit of 8,000 characters."""
+"""These limits keep the details below OpsGenie's maximum of 8,000 characters."""
 _HTML = str.maketrans({"<": "&lt;"})
 """OpsGenie renders tags of HTML. The other characters stay as they are, because the text also goes out as SMS."""
 _ALIAS = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,511}")

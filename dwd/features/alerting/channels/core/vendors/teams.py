@@ -14,7 +14,7 @@ from dwd.features.alerting.core.rule import Severity
 
 LINE_MAX = 1_000
 DETAILS_MAX = 7_000
-"""Teams takes 28 KB, which it counts in UTF-16. With the other three lines a card stays below half of that."""
+"""Teams accepts 28 KB, counted in UTF-16. The details and the other three lines stay below half of that."""
 _COLOURS = {Severity.CRITICAL: "Attention", Severity.WARNING: "Warning", Severity.INFO: "Accent"}
 
 
