@@ -82,7 +82,7 @@ class Stored:
     blocks: list[StoredBlock] = field(default_factory=list)
     member: BundleMember | None = None
     bundle_key: str = ""
-    """Both mean what they do in `PutObject`."""
+    """With `member`, locates the object in a shared block, as in `PutObject`."""
 
 
 @frozen(kw_only=False)
@@ -122,7 +122,7 @@ class Upload:
             context.meta.disk_shortages.limit_inline_bytes(context.inline_bytes_max) if inline else -1
         )
         self.deadline = deadline
-        """Is extended by the time spent waiting for the body."""
+        """The deadline, which is extended by the time spent waiting for the body."""
         self._short_blocks = short_blocks
         self._partial_leases: list[Lease] = []
         self._written_at = self._unstaged_since = self._waiting_since = context.clock.monotonic()

@@ -11,7 +11,7 @@ UNCOUNTED_BYTES = 256 * KIB
 """Every upload may buffer this much, however short memory is."""
 PARTIAL_BYTES_MAX = 256 * MIB
 MEMORY_SHARE = 64
-"""By default, partial blocks of one process use at most this fraction of the machine's memory."""
+"""By default, a process's partial blocks use at most the machine's memory divided by this."""
 SMALL_UPLOAD_BYTES = MIB
 """An upload up to this size does not queue behind larger ones."""
 SMALL_WRITES_BYTES_MAX = 4 * MIB
@@ -19,6 +19,6 @@ SMALL_WRITES_BYTES_MAX = 4 * MIB
 DEFAULT_PARTIAL_BYTES = min(PARTIAL_BYTES_MAX, memory_bytes() // MEMORY_SHARE)
 
 PARTIAL_BLOCKS = ByteBudget(SystemClock(), DEFAULT_PARTIAL_BYTES)
-"""Covers the blocks that are still arriving."""
+"""The budget for blocks that are still being received."""
 SMALL_WRITES = ByteBudget(SystemClock(), SMALL_WRITES_BYTES_MAX)
-"""Covers the writes of small uploads while larger ones use up `MemoryBudgets.writing`."""
+"""The budget for small uploads' writes while larger uploads have exhausted `MemoryBudgets.writing`."""

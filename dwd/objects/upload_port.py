@@ -51,7 +51,7 @@ class Body(Protocol):
 
 
 def get_verified_md5(body: Body) -> bytes | None:
-    """Returns the body's optional `verified_md5`: an MD5 that its bytes must have, or else `chunks` raises."""
+    """Returns the body's `verified_md5`, if it has one. The body's `chunks` raises unless the data has that MD5."""
     return getattr(body, "verified_md5", None)
 
 

@@ -30,7 +30,7 @@ class Caller:
     """Empty for anonymous callers, who get only the public access that policies and ACLs grant."""
     access_key: str
     admin: bool
-    """May act on every bucket, as its owner does."""
+    """Whether the caller may act on every bucket as its owner."""
     facts: RequestFacts = field(default=NO_FACTS, compare=False, repr=False)
     """The request properties that policy conditions test."""
     rights: Rights | None = field(default=None, repr=False)
@@ -55,7 +55,7 @@ class Sighting:
     """The conditions that an object or version must meet to be deleted. None matches anything."""
 
     etag: str | None = None
-    """"*" for any."""
+    """The expected ETag. An asterisk matches any."""
     size: int | None = None
     modified_unix_seconds: int | None = None
 
@@ -73,9 +73,9 @@ class ReplicationStatus(Enum):
     PENDING = "PENDING"
     COMPLETED = "COMPLETED"
     FAILED = "FAILED"
-    """A region has refused it."""
+    """A destination region has rejected the version."""
     REPLICA = "REPLICA"
-    """It was written in another region."""
+    """The version was written in another region."""
 
 
 class ChecksumKind(Enum):
@@ -156,7 +156,7 @@ class ObjectInfo:
     """Listings include only the storage class and `restored_until_ms`."""
     checksum: Checksum | None
     part_count: int
-    """0 unless made by multipart."""
+    """The number of parts, or 0 if the object was not a multipart upload."""
     encryption: Encryption = NOT_ENCRYPTED
     version: str = ""
     """The version id. It is empty in a bucket that was never versioned."""
@@ -243,7 +243,7 @@ class UploadInfo:
     initiator: str = ""
     """The user who started the upload. It is set together with `owner`."""
     storage_class: str = ""
-    """As in ObjectHeaders."""
+    """Empty means STANDARD."""
     kms: KmsOptions | None = None
     """Set only by the call that begins the upload."""
 

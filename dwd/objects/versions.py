@@ -46,7 +46,7 @@ DESCRIBE_TRIES = 5
 async def list_versions(context: Context, caller: Caller, request: VersionRequest, *, deadline: float) -> VersionPage:
     """Returns one page of at most LIST_PAGE_MAX versions."""
     row = await bucket_for(context, caller, Action.LIST_BUCKET_VERSIONS, request.bucket, deadline=deadline)
-    away = await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
+    unavailable = await begin_listing(context, caller, row, request.prefix, request.after_key, deadline=deadline)
     after = request.after_version
     query = ListVersions(
         bucket=request.bucket,
@@ -57,9 +57,9 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
         limit=min(request.limit, LIST_PAGE_MAX),
     )
     answer = await context.meta.list_versions(query, deadline=deadline)
-    if away:
+    if unavailable:
         covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after_key)
-        require_listable(away, prefixes=covered, last=answer.next_key if answer.truncated else None)
+        require_listable(unavailable, prefixes=covered, last=answer.next_key if answer.truncated else None)
     infos = (
         VersionInfo(object=object_info(row, listed(row)), marker=row.marker, latest=row.latest)
         for row in answer.versions
@@ -104,7 +104,7 @@ async def delete_version(
         is_covered = await restores.cover(access.row, key)
         row = await restores.unplaced(access.row, key, name, deadline=deadline)
         if not is_covered and not context.meta.view.pact(bucket) and await read_row() is None:
-            # A restore that starts now would take a command for the deletion of its version, whatever the lock.
+            # Send no command: a restore that starts now would treat it as deleting its version, even a locked one.
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)
             return Deletion(existed=False, version=version)

@@ -37,7 +37,10 @@ HOLES_BYTES_MAX = 32 * MIB
 """The heaps are trimmed once they contain more free memory than this."""
 POOL_BYTES_MAX = 192 * MIB
 POOL_MEMORY_SHARE = 64
-"""While large buffers are in demand, both limits rise to POOL_BYTES_MAX, or to this fraction of the memory if less."""
+"""While large buffers are in demand, the trim threshold and HOLES_BYTES_MAX rise to the pool size.
+
+That size is the machine's memory divided by this, and at most POOL_BYTES_MAX.
+"""
 DEMAND_BYTES_PER_SECOND = 2 * MIB
 """Large buffers are in demand until SETTLE_SECONDS after they were last allocated at this rate."""
 ARENAS_MAX, CORES_PER_ARENA = 4, 4
@@ -45,11 +48,11 @@ LOOK_SECONDS = 2.0
 COLLECT_SECONDS = 600.0
 """The least time between two full garbage collections of a busy process. Each holds the event loop for a moment."""
 GROWTH_BYTES = 2 * MIB
-"""A process that has grown by less since the last collection needs none."""
+"""Periodic garbage collection is skipped if the process has grown by less than this since the last one."""
 BURST_BYTES = 12 * MIB
 SETTLE_SECONDS = 15.0
 QUIET_CPU_SHARE = 0.05
-"""A process that has grown by BURST_BYTES is collected once it has used less of a core than this for SETTLE_SECONDS."""
+"""After growth by BURST_BYTES, garbage is collected once CPU use is below this share of a core for SETTLE_SECONDS."""
 
 
 class _Mallinfo2(ctypes.Structure):
@@ -100,7 +103,7 @@ def _set_option(option: int, value: int) -> bool:
 
 
 def can_trim() -> bool:
-    """Returns whether the C library can measure and return the holes in its heaps."""
+    """Returns whether the C library can measure and release the free memory in its heaps."""
     return hasattr(LIBRARY, "malloc_trim") and hasattr(LIBRARY, "mallinfo2")
 
 
@@ -111,9 +114,9 @@ def _trim(keep_bytes: int) -> None:
 
 
 def _trim_all_heaps() -> None:
-    """Also trims the tops of the threads' heaps, which only a large `free` in each of them does.
+    """Trims all heaps, including the tops of the threads' heaps, which only a large `free` in each heap releases.
 
-    New threads are given the arenas in turn, but only while they all live: an ended thread's arena is reused first.
+    New threads get arenas round robin, but only if all are alive together: an ended thread's arena is reused first.
     """
     all_started = threading.Barrier(2 * ARENAS_MAX, timeout=LOOK_SECONDS)
 
@@ -169,7 +172,7 @@ class TrimWorker:
         return Progress.IDLE
 
     async def _follow_demand(self, now: float) -> None:
-        """Keeps freed memory while large buffers are in demand, and returns it afterwards, whatever else goes on."""
+        """Keeps freed memory while large buffers are in demand. Releases it afterwards, even if the process is busy."""
         is_in_demand = DEMAND.total_bytes - self._demand_bytes > DEMAND_BYTES_PER_SECOND * (now - self._looked_at)
         self._looked_at, self._demand_bytes = now, DEMAND.total_bytes
         if is_in_demand:

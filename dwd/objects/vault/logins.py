@@ -5,7 +5,7 @@ in at a time, and all learn of a refusal.
 
 Without a quorum, processes use the token that they last saw, and none logs in. Nodes refuse S3 requests then anyway.
 
-Hazard: if control has a quorum but no room for the record, each process logs in by itself, so objects stay readable.
+Hazard: if the control group has a quorum but is full, each process logs in by itself, so objects stay readable.
 Source: Vault's manual, "User lockout".
 """
 
@@ -86,14 +86,14 @@ class SharedLogins:
             return role.token
 
     async def log_in(self, transit: Transit) -> None:
-        """Tries an operator's secret ID at once, whatever was refused before. Raises Unavailable."""
+        """Logs in with an operator's secret ID at once, ignoring earlier refusals. Raises Unavailable."""
         async with self._lock_role(transit) as role:
             await self._read(transit, role)
             while not await self._try_login(transit, role):
                 await self._read(transit, role)
 
     async def remove_unused(self, used: Iterable[Transit]) -> None:
-        """Forgets the tokens of other roles, which then expire."""
+        """Forgets the tokens of roles that are not in `used`. Those tokens then expire."""
         names = set(map(_name_role, used))
         for record in self._records.known(self._meta.view):
             changed_unix_ms = max(
@@ -165,7 +165,7 @@ class SharedLogins:
     async def _write(self, transit: Transit, role: _Role, state: LoginState) -> bool:
         """Saves the state, and returns False only if another process wrote first.
 
-        Raises Unavailable if a claim cannot be saved, unless control is full.
+        Raises Unavailable if a claim cannot be saved, unless the control group is full.
         """
         try:
             await self._put_record(_name_role(transit), role, state)
@@ -179,7 +179,10 @@ class SharedLogins:
         return True
 
     async def _put_record(self, name: str, role: _Role, state: LoginState) -> None:
-        """Retries while control is busy, so that other processes learn of a refusal. `_lock_role` bounds the wait."""
+        """Stores the record, retrying while the control group is busy, so that other processes learn of a refusal.
+
+        The timeout in `_lock_role` bounds the wait.
+        """
         token = role.token.encode() or None
         while True:
             try:
@@ -200,7 +203,7 @@ class SharedLogins:
 
 
 def _is_full(error: DwError) -> bool:
-    """Returns whether control has used up its disk, including the reserve, or its number of records."""
+    """Returns whether the control group has used up its disk, including the reserve, or its record limit."""
     return isinstance(error, NoSpace) or error.code == "meta.records"
 
 

@@ -44,7 +44,7 @@ class _Check:
 
 
 class VaultWorker:
-    """Runs on every node. Its last error names the keys that are not available."""
+    """A worker that checks Vault keys on every node. Its last error names the unavailable keys."""
 
     name = "keys.vault"
 
