@@ -198,7 +198,7 @@ class ByteBudget:
         return _Holding((self, size, deadline, line, lend_after))
 
     def lend(self, size: int, line: Hashable) -> bool:
-        """Counts the bytes of a Lease as lent from now on, and returns whether it did."""
+        """Marks a lease's bytes as lent, so that others can use them. Returns False if too much is already lent."""
         if self._lent + size > self._limit:
             return False
         self._lent += size
@@ -206,7 +206,7 @@ class ByteBudget:
         return True
 
     def give(self, size: int, line: Hashable, *, lent: bool) -> None:
-        """Takes back the bytes of a Lease."""
+        """Returns a lease's bytes to the budget."""
         if lent:
             self._lent -= size
         else:
@@ -282,7 +282,7 @@ class ByteBudget:
         while (entry := self._find_next_line()) is not None:
             line, queue = entry
             if queue[0].turn.cancelled():
-                self._drop(queue[0], line)  # it gave up and has not run since
+                self._drop(queue[0], line)  # the waiter was canceled but has not run since
                 continue
             if not self._fits(queue[0].size, line):
                 return

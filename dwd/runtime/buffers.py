@@ -1,7 +1,7 @@
 """Allocates uninitialized buffers for callers that overwrite them completely.
 
 Their pool is malloc's heap, which `dwd.runtime.allocator` keeps paged in while they are in demand.
-Invariant: nobody gives a buffer back. Its memory is reused only when the last view of it is gone.
+Invariant: a buffer is never released explicitly. Its memory is reused only when the last view of it is gone.
 """
 
 from __future__ import annotations
@@ -29,7 +29,10 @@ _address_of_bytes: Callable[[bytes], int] = ctypes.PYFUNCTYPE(ctypes.c_void_p, c
 
 
 class _Window(ctypes.Array[ctypes.c_ubyte]):
-    """Writable access to the memory of `owner`, which it keeps alive. One type serves all sizes, as types are slow."""
+    """Gives writable access to the memory of `owner`, and keeps it alive.
+
+    One ctypes type serves all sizes, because creating types is slow.
+    """
 
     _type_, _length_ = ctypes.c_ubyte, GIB
     owner: bytes

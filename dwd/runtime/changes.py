@@ -1,4 +1,4 @@
-"""Announces that something in this process has changed which may give a background worker work.
+"""Wakes background workers after a change in this process that may have created work for them.
 
 There is one signal for the whole process. A needless notification only costs some polling (`dwd.runtime.quiet`).
 """

@@ -9,7 +9,10 @@ from typing import Any, TypeVar
 from dwd.base.errors import DwError
 
 FAN_OUT_MAX = 256
-"""A silent node holds a slot until its call times out, so a low bound would add up the timeouts of a lost zone."""
+"""The default concurrency limit.
+
+An unresponsive node holds a slot until its call times out, so a low limit would add up the timeouts of a lost zone.
+"""
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -57,7 +60,7 @@ async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[N
 
 
 async def run_all(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
-    """Runs calls that handle their own errors, and returns their results. A lone call costs no task."""
+    """Runs calls that handle their own errors, and returns their results. A single call runs without a task."""
     if len(calls) == 1:
         return [await calls[0]]
     async with asyncio.TaskGroup() as group:

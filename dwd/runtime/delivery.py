@@ -1,8 +1,8 @@
-"""Runs the rounds in which a worker delivers to its destinations, and keeps the back-off of each.
+"""Schedules a worker's delivery rounds, and tracks each destination's backoff.
 
-What a round sends, and where its cursor is stored, is up to the worker.
+The worker decides what a round sends and where its cursor is stored.
 
-Invariant: a destination has at most one round under way, in a task of its own, so none waits for another.
+Invariant: a destination has at most one round running, in its own task, so no destination waits for another.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.runtime.tasks import Tasks
 
 @dataclass(slots=True, kw_only=True)
 class Destination:
-    """The round and the back-off of one destination. Times are seconds of the monotonic clock."""
+    """One destination's delivery task and backoff state. Times are seconds of the monotonic clock."""
 
     task: asyncio.Task[object] | None = None
     due: float = -math.inf
@@ -47,7 +47,7 @@ def start_rounds(
     name: str,
     due_by: float = math.inf,
 ) -> None:
-    """Starts a round for each target that has none under way. Without `due_by`, `deliver` must check what is due."""
+    """Starts a delivery task for each idle target that is due by `due_by`. By default, `deliver` must check that."""
     for target, destination in targets:
         if destination.due <= due_by and (destination.task is None or destination.task.done()):
             destination.task = tasks.spawn(deliver(target, destination), name=name)

@@ -18,7 +18,7 @@ from dwd.runtime.files import Files
 
 READ_BYTES = 4 * MIB
 CHECKPOINT_PAGES = 1_000
-"""SQLite's default."""
+"""The WAL size in pages that triggers a checkpoint. This is SQLite's default."""
 
 
 def reload_from_disk(files: Files, path: Path) -> None:

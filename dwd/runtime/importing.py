@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
-"""Collecting young objects frees the first copy of each dataclass with slots, and later imports reuse its memory."""
+"""Garbage collector thresholds that collect only young objects.
+
+That frees the discarded first copy of each dataclass with slots, and later imports reuse its memory.
+"""
 UNWANTED = "rich"
 """Has no effect. The name remains for programs written against 1.2."""
 
@@ -16,7 +19,7 @@ UNWANTED = "rich"
 def importing() -> Iterator[None]:
     """Makes the imports inside the context cheaper. Use it before the process has other threads.
 
-    What is imported stays to the end, so the garbage collector looks at it at most once.
+    Imported objects live until the process exits, so the garbage collector scans them at most once.
     """
     with ExitStack() as afterwards:
         afterwards.callback(gc.set_threshold, *gc.get_threshold())

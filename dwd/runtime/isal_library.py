@@ -35,7 +35,7 @@ def load_isal(*functions: str) -> ctypes.CDLL | None:
 
 
 def load_crc32c() -> checksum.Routine | None:
-    """Returns ISA-L's routine. It keeps the interpreter lock, because getting that back takes longer than a call."""
+    """Returns ISA-L's CRC32C routine, or None. It holds the GIL, because reacquiring that takes longer than a call."""
     if (library := load_isal("crc32_iscsi")) is None:
         return None
     prototype = ctypes.PYFUNCTYPE(ctypes.c_uint32, ctypes.c_void_p, ctypes.c_int, ctypes.c_uint32)

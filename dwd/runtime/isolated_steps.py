@@ -20,7 +20,7 @@ from dwd.runtime.worker import CURRENT_PACE, Progress
 WAIT_SECONDS = 1.0
 """A step that takes longer continues in the background."""
 IDLE_SECONDS = 2.0
-"""While other targets have work, an idle one is asked again after this long."""
+"""While other targets have work, an idle target is polled again after this long."""
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
 PACED_SECONDS_MAX = 6.0
 """Caps the step time used for pacing, so that a disk catches up soon after a hang."""

@@ -19,5 +19,5 @@ class FdBudget:
 
     @property
     def short(self) -> bool:
-        """The limit is below what the settings need."""
+        """Whether the limit is below what the settings need."""
         return self.limit < self.needed

@@ -89,7 +89,7 @@ class Address:
 
 @frozen(kw_only=False)
 class Auto:
-    """Annotates a key that also accepts "auto", with the function that chooses its value then."""
+    """Marks a setting that also accepts "auto". `choose` computes the value in that case."""
 
     choose: Callable[[], object]
 
