@@ -139,7 +139,7 @@ class Appender:
         try:
             file.write_at(self._offset, buffers)
         except DwError:
-            self._take_back(file, self._offset)
+            self._undo_write(file, self._offset)
             raise
         self._sync(file)
         self._offset = end
@@ -154,7 +154,7 @@ class Appender:
         try:
             self._allocated = self._allocate(file, target, end)
         except DwError:
-            self._take_back(file, self._allocated)
+            self._undo_write(file, self._allocated)
             raise
 
     def _allocate(self, file: File, wanted: int, needed: int) -> int:
@@ -172,7 +172,7 @@ class Appender:
             return needed
         return wanted
 
-    def _take_back(self, file: File, length: int) -> None:
+    def _undo_write(self, file: File, length: int) -> None:
         """Truncates the remains of a failed write. If that fails too, the content is unknown and the journal stops."""
         try:
             file.truncate(length)

@@ -14,7 +14,7 @@ multiple of SECTOR_BYTES, so that an append never touches a sector that holds an
 `length` counts batch header, frame headers and payloads. The batch's crc32c covers bytes 0-15 and the frame headers,
 whose checksums cover the payloads. It is seeded with the journal id, segment number and offset. Therefore, a
 copy of a batch at another location is invalid, whether it is misdirected, stale or part of user data.
-Two levels tell a torn head (nothing is known) from a damaged payload (which groups it hit is known), and let one frame
+Separate checksums distinguish a torn head (contents unknown) from a damaged payload (groups known), and let one frame
 be read and verified without its batch. The head's own crc32c (bytes 0-19, same seed) limits a search for a batch to one
 small checksum per offset, whatever length the bytes there claim.
 """
