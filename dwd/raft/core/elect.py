@@ -46,7 +46,10 @@ def stagger_ticks(state: State) -> int:
 
 
 def reset_election_timer(state: State) -> None:
-    """Restarts the timer. It is random so that candidates rarely collide (5.2), and short during `hurry`."""
+    """Restarts the election timer. The timeout is random so that candidates rarely collide (5.2).
+
+    It is short while the group is known to have no leader.
+    """
     timers, options = state.timers, state.options
     timers.election = 0
     if timers.hurry > 0:

@@ -102,7 +102,10 @@ def _take_hard_state(state: State, *, has_entries: bool) -> HardState | None:
 
 
 def persisted(state: State, write: WriteId) -> None:
-    """Marks all effects up to `write` as durable, and queues held vote messages behind their second write."""
+    """Marks all effects up to `write` as durable.
+
+    Vote messages that waited for these writes are sent after the hard state is written a second time.
+    """
     outbox = state.outbox
     if write > outbox.last_write:
         raise InvariantViolation(

@@ -70,7 +70,10 @@ class AppendReply:
 
 @fast_dataclass
 class Heartbeat:
-    """`commit` never exceeds what the target is known to match. `round` numbers leadership confirmations."""
+    """Keeps a follower from campaigning, and tells it the commit index.
+
+    `commit` never exceeds what the target is known to match. `round` numbers leadership confirmations.
+    """
 
     source: ReplicaId
     target: ReplicaId

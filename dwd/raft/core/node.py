@@ -276,7 +276,7 @@ class Node:
         return gather.take_effects(self._state)
 
     def commit(self) -> LogIndex:
-        """Returns the commit index. It is cheap, unlike `status`: a gauge asks every group."""
+        """Returns the commit index. Unlike `status`, it is cheap enough for a gauge to call on every group."""
         return self._state.commit
 
     def follower_lag(self) -> int:

@@ -25,13 +25,13 @@ class NodeOptions:
     uncommitted_bytes_max: int = 32 * MIB
     """Proposals past this are refused with Busy `raft.uncommitted_full`."""
     apply_bytes_max: int = 16 * MIB
-    """Committed entries handed out and not yet reported as applied."""
+    """The size limit for committed entries that were passed to the host and not yet reported as applied."""
     cache_bytes_max: int = 8 * MIB
-    """Entries kept in memory although they are durable and applied, for followers that lag a little."""
+    """The size limit for caching durable, applied entries, which slightly lagging followers still need."""
     pending_reads_max: int = 10_000
-    """Local and remote reads waiting for a round."""
+    """The most local and remote reads that may wait for a heartbeat round."""
     lease_reads: bool = False
-    """Answer reads within a lease instead of after a round of heartbeats: trusts clocks, see `lease.py`."""
+    """Serves reads under a leader lease, without a heartbeat round. This trusts clocks (`lease.py`)."""
     thrifty_appends: bool = False
     """Replicates immediately to the fastest majority only, and to other voters once per tick (`thrift.py`)."""
     thrifty_reads: bool = False
@@ -68,4 +68,4 @@ STAGGER_MS = 200
 UNCOMMITTED_FULL = "raft.uncommitted_full"
 TRANSFERRING = "raft.transferring"
 APPEND_OVERHEAD_BYTES = 64
-"""Counted for each entry beside its payload, so that empty entries are bounded too."""
+"""The bytes counted per entry on top of its payload, so that size limits also bound empty entries."""

@@ -45,12 +45,12 @@ class Progress:
         self.paused = False
         """A probe is in flight."""
         self.fetching = False
-        """Entries for it are being read from the log store."""
+        """Entries for this peer are being read from the log store."""
         self.inflight: deque[tuple[LogIndex, int]] = deque()
         self.inflight_bytes = 0
         self.stalled_rounds = 0
         self.stall_due = False
-        """A tick has passed since an answer was counted as a stalled round."""
+        """A tick has passed since `stalled_rounds` last increased, so the next heartbeat reply may increase it."""
         self.commit_sent = LogIndex(0)
         self.acked_round = 0
         self.promised_round = 0

@@ -89,8 +89,10 @@ def _is_idle(state: State) -> bool:
 
 
 def woken(state: State, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
-    """Resumes ticks. A leader sends heartbeats at the next one, and starts a check-quorum period in which the `alive`
-    members count as heard. A follower takes its leader as silent for `silent_ticks`.
+    """Resets the timers when a quiescent replica wakes.
+
+    A leader sends heartbeats at the next tick, and starts a check-quorum period in which the `alive` members count as
+    responsive. A follower treats its leader as silent for `silent_ticks`.
     """
     timers = state.timers
     if state.role is Role.LEADER:

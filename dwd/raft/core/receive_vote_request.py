@@ -18,7 +18,7 @@ from dwd.raft.core.types import NO_REPLICA, Role
 
 
 def receive_vote_request(state: State, request: VoteRequest) -> None:
-    if _is_sticky(state) and not request.transfer:
+    if _may_have_live_leader(state) and not request.transfer:
         if request.pre:
             _answer(state, request, state.term, granted=False)
         return
@@ -46,7 +46,7 @@ def receive_vote_request(state: State, request: VoteRequest) -> None:
     _answer(state, request, state.term, granted=True)
 
 
-def _is_sticky(state: State) -> bool:
+def _may_have_live_leader(state: State) -> bool:
     """Returns whether this replica leads, or may have heard from a leader within the minimum election timeout.
 
     Check-quorum limits how long an isolated leader believes that it leads.

@@ -7,8 +7,8 @@ below it. An unreported learner is served by an ancestor, ultimately the leader,
 relay that is dead, cut off, out of space or unverified is bypassed, and nobody has to agree on that.
 
 Invariants:
-* a relay passes on only what is committed, so its leader has the same and could have sent each of its messages;
-* a report decides no commit and confirms no read: voters are fed by the leader, and listen to no relay.
+* a relay forwards only committed entries, so the leader has them too and could have sent the same messages;
+* reports never commit entries or confirm reads: voters replicate directly from the leader, and ignore relays.
 """
 
 from __future__ import annotations
@@ -76,7 +76,10 @@ def roll_call(state: State) -> bool:
 
 
 def due_heartbeats(state: State) -> list[ReplicaId]:
-    """Returns the peers due a heartbeat. Silent orphans are usually dead, so they get one per election timeout."""
+    """Returns the peers that are due a heartbeat.
+
+    A silent learner that no relay reports is usually dead, so it gets only one heartbeat per election timeout.
+    """
     tree, options = state.tree, state.options
     if tree is None:
         return list(state.progress)

@@ -64,13 +64,13 @@ class Timers:
     patience: int = 0
     heartbeat: int = 0
     hurry: int = 0
-    """While positive the leader is known to be gone: no stickiness, short election timeout."""
+    """While positive, the leader is known to be gone, so this replica votes at once and uses a short timeout."""
     gone: ReplicaId = NO_REPLICA
     """The most recently lost leader. Candidates do not wait for it to campaign first."""
     quiet: int = 0
     """While positive, this replica does not vote, since it may have granted a lease before restarting (`lease.py`)."""
     lateness: int = 0
-    """It grows while ticks come late, and falls while they do not (`tick.py`)."""
+    """A score that grows while ticks arrive late, and falls while they are on time (`tick.py`)."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -89,7 +89,7 @@ class State:
     """The last index handed out for applying."""
     doubt: UnverifiedTail | None
     witness: bool = False
-    """It has no state machine (`witness.py`)."""
+    """Whether this replica is a witness, which has no state machine (`witness.py`)."""
     needed: bool = False
     """On a witness, whether a data voter needs entries from this log to win an election."""
     held: LogIndex = ZERO_INDEX

@@ -13,9 +13,9 @@ class ProgressState(Enum):
     """How the leader replicates to one peer."""
 
     PROBE = "probe"
-    """Its match is not known: one Append at a time until an answer."""
+    """The peer's match index is unknown, so only one Append is in flight at a time."""
     REPLICATE = "replicate"
-    """Its match is known: Appends are pipelined."""
+    """The peer's match index is known, so Appends are pipelined."""
     SNAPSHOT = "snapshot"
     """The peer needs compacted entries, so none are sent until it has a snapshot."""
 

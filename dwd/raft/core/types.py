@@ -44,7 +44,7 @@ class MemberRole(IntEnum):
     VOTER = 0
     LEARNER = 1
     WITNESS = 2
-    """Votes and keeps the log, has no state machine: serves nothing, leads only to hand over (`witness.py`)."""
+    """A voter with a log but no state machine. It serves nothing, and leads only temporarily (`witness.py`)."""
 
 
 @frozen
@@ -131,7 +131,7 @@ class HardState:
 
 @frozen
 class SnapshotMeta:
-    """The state up to and including `index`."""
+    """Describes a snapshot that covers the log up to and including `index`."""
 
     index: LogIndex
     term: Term

@@ -25,15 +25,15 @@ class LeaderReads:
     """The leader's pending reads. One round runs at a time, and new reads join the next (thesis 6.4)."""
 
     round: int = 1
-    """The newest round begun; heartbeats carry it. 0 in a reply acknowledges none."""
+    """The latest round, which heartbeats carry. A reply with round 0 acknowledges no round."""
     joined_round: int = 0
-    """The first round begun after those in `joined` arrived."""
+    """The first round that started after the reads in `joined` arrived."""
     sent: deque[tuple[int, float]] = field(default_factory=deque)
     """Each round's send time on the leader's monotonic clock. Only leases use it."""
     round_index: LogIndex = ZERO_INDEX
     """The commit index when `joined_round` began."""
     joined: list[WaitingRead] = field(default_factory=list)
-    """Answered once a majority has acknowledged `joined_round`."""
+    """The reads to answer once a majority has acknowledged `joined_round`."""
     askers: list[ReplicaId] = field(default_factory=list)
     """The requesting replicas. Each needs its own majority, in which its request counts as its reply."""
     quickest: list[ReplicaId] = field(default_factory=list)

@@ -67,7 +67,7 @@ class ClockProbe:
             self._poll_now.clear()
             nodes = self._list_peers()
             self._check_skew(nodes)
-            self._follow_quiet()
+            self._update_idle_state()
             if due_nodes := [node for node in nodes if self._guard.wants(node)]:
                 async with asyncio.TaskGroup() as polls:
                     for node in due_nodes:
@@ -83,7 +83,7 @@ class ClockProbe:
             except TimeoutError:
                 continue
 
-    def _follow_quiet(self) -> None:
+    def _update_idle_state(self) -> None:
         """Tells the guard whether the cluster is quiet, apart from brief activity."""
         now = self._clock.monotonic()
         if self._engine.pulse.is_quiet:
@@ -91,7 +91,7 @@ class ClockProbe:
         self._guard.is_quiet = now < self._quiet_at + RENEW_SECONDS
 
     def _on_clock_jump(self) -> None:
-        """Keeps all nodes active until they have asked again, since most clocks may have jumped."""
+        """Keeps all nodes active until they have polled their peers again, since most clocks may have jumped."""
         self._engine.quiet.resume(seconds=RENEW_SECONDS + PROBE_SECONDS)
         self._poll_now.set()
 

@@ -108,7 +108,7 @@ class Engine:
         self._inbox_size += len(parcels)
         self._inbox.append((node, group, parcels))
         if group == NODES and any(self._is_pulse(node, parcel) for parcel in parcels):
-            self.pulse.fire()  # before the turn, so that what its tasks send shares a frame with the answer
+            self.pulse.fire()  # before the loop runs, so the woken tasks' messages share a frame with the reply
         self._wake.set()
 
     def unreachable(self, node: NodeId) -> None:
@@ -249,9 +249,9 @@ class Engine:
         for group in ready:
             replica = self.replicas.get(group)
             if replica is not None:
-                self._guard(replica, partial(self._pump, replica))
+                self._guard(replica, partial(self._process_replica, replica))
 
-    def _pump(self, replica: Replica) -> None:
+    def _process_replica(self, replica: Replica) -> None:
         """Processes a replica's pending work, waking it from hibernation if necessary."""
         if replica.dormant and replica.waits():
             self.hibernation.wake(replica)
@@ -286,7 +286,7 @@ class Engine:
         self._on_tick(now)
 
     def _pulse_if_due(self) -> None:
-        """On a pulse, advances leaders by one heartbeat interval and other replicas by at most one tick."""
+        """On an idle cluster's pulse, advances leaders by one heartbeat interval and others by at most one tick."""
         self._tick_due = False
         now = self._clock.monotonic()
         if not self.quiet.is_pulse_due(max(now, self._expired_at)):  # timers may fire a little early

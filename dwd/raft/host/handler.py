@@ -27,6 +27,7 @@ class PeerHandler:
         self._engine.received(node, group, parcels)
 
     def broken(self, node: NodeId) -> None:
+        """Reports that the stream to or from `node` broke."""
         self._engine.unreachable(node)
 
     async def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:

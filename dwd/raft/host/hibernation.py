@@ -1,4 +1,5 @@
-"""Hibernates idle groups: no ticks, no heartbeats, and a closed state machine. Per-node Beats replace their heartbeats.
+"""Hibernates idle groups, which stops their ticks and heartbeats and closes their state machines. One heartbeat per
+node (`Beat`) replaces the groups' heartbeats. `Nap` is the leader's request to hibernate.
 
     leader                      members                       every node that has a member of a resting group
       │── Nap(term, index) ──────►│  at the same position?        │── Beat(boot, digest) ──► the others,
@@ -44,7 +45,7 @@ LOOK_TICKS = 5
 ASK_TICKS_SHARE = 3
 """The leader waits at most 1/ASK_TICKS_SHARE of the minimum election timeout for agreement, so no member campaigns."""
 DEAD_TIMEOUTS = 3
-"""Election timeouts of silence after which a node's members are left out."""
+"""After this many election timeouts of silence, groups may hibernate without that node's agreement."""
 DIGESTS_MAX = 3
 _MASK = (1 << 64) - 1
 
@@ -105,7 +106,7 @@ class Hibernation:
         """The number of hibernating groups shared with each node."""
         self._led_digests: dict[NodeId, int] = {}
         """For each follower node, the digest of its hibernating groups that this node leads."""
-        self._behind: dict[NodeId, int] = {}
+        self._followed_digests: dict[NodeId, int] = {}
         """For each leader node, the digest of the local hibernating groups that it leads."""
         self._heard: dict[NodeId, int] = {}
         self._silent: set[NodeId] = set()
@@ -116,7 +117,7 @@ class Hibernation:
         return group in self._hibernating
 
     def peers(self) -> set[NodeId]:
-        """Returns the nodes that expect Beats for the sake of hibernating groups."""
+        """Returns the nodes that share a hibernating group with this node, and so expect its node heartbeats."""
         return set(self._peers)
 
     def hears_all_within(self, nodes: set[NodeId]) -> bool:
@@ -150,7 +151,7 @@ class Hibernation:
         if previous_boot not in (None, beat.boot):
             _log.info("peer node restarted", peer=hex_id(node))
             self._wake_where(lambda rest: rest.leader == node or (not rest.leader and node in rest.nodes))
-        if beat.resting == self._behind.get(node, 0):
+        if beat.resting == self._followed_digests.get(node, 0):
             self._digest_mismatches.pop(node, None)
             return
         self._digest_mismatches[node] += 1
@@ -323,7 +324,7 @@ class Hibernation:
     def _toggle_digests(self, rest: _HibernatingGroup) -> None:
         """Adds the group to the digests, or removes it. XOR makes both the same operation."""
         if rest.leader:
-            self._behind[rest.leader] = self._behind.get(rest.leader, 0) ^ rest.digest
+            self._followed_digests[rest.leader] = self._followed_digests.get(rest.leader, 0) ^ rest.digest
             return
         for node in rest.nodes - rest.away:
             self._led_digests[node] = self._led_digests.get(node, 0) ^ rest.digest

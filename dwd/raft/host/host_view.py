@@ -96,7 +96,7 @@ class HostView:
         return None if contact_at == float("-inf") else self._clock.monotonic() - contact_at
 
     def note_full(self, reason: str) -> None:
-        """Makes `full` report a disk that is down to its reserve. An empty reason ends that."""
+        """Records that the disk is down to its reserve, for `full` to report. An empty `reason` clears the record."""
         self._reported_full = (self._reported_full or (reason, self._clock.monotonic())) if reason else None
 
     def full(self) -> tuple[str, float] | None:
@@ -132,7 +132,7 @@ class HostView:
         return self._guard.status()
 
     def unix_ms(self) -> int:
-        """Returns the time that this node would put into a log. A clock that jumps or is wrong does not move it."""
+        """Returns the time for new log entries. It is corrected for a local clock that has jumped or is skewed."""
         return self._guard.unix_ms()
 
     def watch(self, group: GroupId, callback: LeadershipCallback) -> Callable[[], None]:
@@ -151,7 +151,7 @@ class HostView:
         return self._engine.pace.status(self._clock.monotonic())
 
     def watched(self) -> ExitStack:
-        """Reports the gauges of all replicas here, until the result is closed. That wakes no group."""
+        """Registers gauges for all local replicas until the result is closed. Reading them wakes no group."""
         replicas = self._engine.replicas
 
         def roles() -> Reading:
