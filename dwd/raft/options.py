@@ -34,7 +34,7 @@ class HostOptions:
     """The limit on pending proposals per group. Further callers get Busy."""
     reads_max: int = 16_384
     inbox_max: int = 16_384
-    """Raft messages waiting for the loop; more are dropped, which the protocol tolerates."""
+    """The limit on Raft messages that wait for the loop. Further ones are dropped, which Raft tolerates."""
     propose_batch_max: int = 1_024
     writes_in_flight: int = 2
     """The limit on concurrent log writes. Further work is batched into the next write."""

@@ -1,4 +1,4 @@
-"""What the host needs from a group's state machine and from the log, as protocols with fakes in the tests."""
+"""The protocols that the Raft host requires of a group's state machine and of the log. The tests have fakes."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ class Doubt(Enum):
     TAIL = "tail"
     """A damaged final batch was truncated. See `dwd.raft.core.unverified_tail` for the limits until it is verified."""
     CORRUPT = "corrupt"
-    """A bad batch with valid ones after it: the replica is re-seeded under a new id."""
+    """A damaged batch is followed by valid ones. The replica must be rebuilt under a new ID."""
 
 
 @frozen
@@ -199,7 +199,7 @@ class LogStore(Protocol):
         ...
 
     def last_pinned(self, group: GroupId) -> LogIndex:
-        """Returns how far the group must be compacted to release those segments."""
+        """Returns the index up to which the group must be compacted to release the expired or over-budget segments."""
         ...
 
     async def drop(self, group: GroupId) -> None:

@@ -81,7 +81,7 @@ class LogWork:
                 entries = await self._context.log.read(self._group, fetch.first, fetch.last, fetch.bytes_max)
             except NotFound:
                 entries = ()
-            except Busy:  # no descriptor for the segment: the follower waits for these entries and no others
+            except Busy:  # out of file descriptors: retry, because the follower needs exactly these entries
                 await asyncio.sleep(FETCH_RETRY_SECONDS)
         if entries is not None and not self._closed:
             self._core.fetched(fetch.target, entries)

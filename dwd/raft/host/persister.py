@@ -80,7 +80,7 @@ class Persister:
         self._pending: deque[_Batch] = deque()
         self._in_flight: deque[_Batch] = deque()
         self._recent: deque[tuple[GroupId, LogIndex, LogIndex, float, float]] = deque(maxlen=REMEMBERED_WRITES)
-        """The group, first and last index, beginning and end of the latest writes."""
+        """The (group, first index, last index, start time, end time) of each recent write."""
         self._refused = False
         """A write was refused, so no new one starts until all writes in flight have ended."""
         self._retry_at = float("-inf")
@@ -121,7 +121,7 @@ class Persister:
                 self._finish_batch(batch, _WriteState.DURABLE)
 
     def written(self, group: GroupId, index: LogIndex) -> tuple[float, float] | None:
-        """Returns when the write of that entry began and ended, if it was among the latest. Traces show that."""
+        """Returns the start and end time of the entry's write, for tracing, or None if the write is not recent."""
         for written_group, first, last, began, ended in reversed(self._recent):
             if written_group == group and first <= index <= last:
                 return began, ended
@@ -177,13 +177,13 @@ class Persister:
             for done in first.callbacks:
                 done()
         if self._refused and all(waiting.fate is not _WriteState.OPEN for waiting in self._in_flight):
-            self._take_back()
+            self._requeue_in_flight()
         starved, self._starved = self._starved, set()
         for group in starved:
             self._stir(group)
         self.flush()
 
-    def _take_back(self) -> None:
+    def _requeue_in_flight(self) -> None:
         """Requeues the first refused write and all writes after it."""
         for batch in self._in_flight:
             batch.fate = _WriteState.OPEN

@@ -1,4 +1,5 @@
-"""Decides when the whole cluster stops ticking, and when it resumes.
+"""Decides when an idle cluster stops ticking, and when it resumes. While it is quiet, one exchange of node heartbeats
+(`Beat`), called a pulse, replaces many ticks.
 
     control leader                 every other node
       │◄── Beat(IDLE) ───────────────│  nothing has happened here for an election timeout
@@ -7,7 +8,7 @@
       │◄── Beat(ACTIVE) ─────────────│  a request, a fault or a missed pulse: everybody ticks again
 
 The control leader watches all nodes, so hibernating groups need no Beats between other pairs. Releases before 1.3
-always report ACTIVE, which keeps their cluster ticking. So does a node that is down, and a relay tree.
+always report ACTIVE, which keeps their cluster ticking. A down node or a relay tree has the same effect.
 
 Invariants:
 * Pulses affect only timeouts. With lease reads, a follower's timers never run faster than with ticks.
@@ -71,7 +72,7 @@ class QuietMode:
 
     def tick(self, now: float, awake: Collection[Replica]) -> None:
         """Counts an ordinary tick, and sends the Beats that are due."""
-        if self._is_enabled and all(map(self._is_steady, awake)) and self._find_partners():
+        if self._is_enabled and all(map(self._is_steady, awake)) and self._refresh_partners():
             self._idle_ticks += 1
         else:
             self.resume()
@@ -147,8 +148,11 @@ class QuietMode:
         is_impaired = replica.quarantined is not None or replica.absent or replica.hindrance() is not None
         return not (is_impaired or replica.proposals.waiting()) and replica.core.is_steady()
 
-    def _find_partners(self) -> bool:
-        """Returns whether the control leader is the same as before, and watches every node that matters here."""
+    def _refresh_partners(self) -> bool:
+        """Updates `partners`. Returns whether the control leader is unchanged and watches all hibernation peers.
+
+        Those peers must also have been heard from recently, and agree on which groups hibernate.
+        """
         control = self._replicas.get(CONTROL_GROUP)
         if control is None or control.dormant:
             return False
@@ -162,7 +166,7 @@ class QuietMode:
         if self._options.lease_reads:
             return
         ticks = round((self._pulse_seconds - self._grace_seconds) / self._tick_seconds)
-        # Without the control leader, nobody has vouched for any peer.
+        # Without the control leader, no peer is known to be alive.
         self._hibernation.count_silence(self._hibernation.peers() if self._leader in late else late, ticks)
         for replica in self._replicas.values():
             if not replica.dormant and replica.leadership.node in late:

@@ -28,7 +28,7 @@ Transfer = Callable[[GroupId, float], Awaitable[NodeId]]
 
 
 async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, seconds: float) -> None:
-    """Returns once every group led here is led elsewhere, or cannot be, or `seconds` are over."""
+    """Transfers all of this node's leaderships. Returns once each transfer succeeds or fails, or after `seconds`."""
     engine.quiet.resume()
     led = [
         group

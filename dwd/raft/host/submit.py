@@ -47,7 +47,11 @@ async def submit(
 
 
 async def _await_batch(futures: list[asyncio.Future[Applied]]) -> Applied:
-    """Returns the last position with all results. It passes a refusal on only if no command can have taken effect."""
+    """Returns the batch's last log position and all results.
+
+    If only some commands were applied, it raises OutcomeUnknown. It raises a refusal only if no command can have taken
+    effect.
+    """
     applied: list[Applied] = []
     errors: list[DwError] = []
     try:

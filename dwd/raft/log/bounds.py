@@ -24,7 +24,7 @@ SEGMENT_BYTES = 64 * MIB
 
 @frozen
 class Compaction:
-    """`group` is compacted to `position`."""
+    """Records that the log of `group` was compacted up to `position`."""
 
     group: GroupId
     position: SnapshotMeta
@@ -32,7 +32,7 @@ class Compaction:
 
 @frozen
 class Removal:
-    """`group` is gone."""
+    """Records that `group` was removed from this node."""
 
     group: GroupId
 
@@ -42,7 +42,7 @@ Change = LogWrite | Compaction | Removal
 
 @frozen
 class LogNote:
-    """What one submission changes."""
+    """The changes to the groups' log bounds that one journal submission makes."""
 
     changes: Sequence[Change]
 
@@ -108,10 +108,12 @@ class LogSegments:
         return RECORDS_VERSION.to_bytes(2, "big")
 
     def opening(self, segment: int) -> Sequence[Frame]:
+        """Returns the frames that start a new segment, which record every group's current bounds."""
         del segment
         return opening_frames([self._bounds[group].opening() for group in sorted(self._bounds)])
 
     def committed(self, notes: Sequence[object]) -> None:
+        """Updates the bounds from the notes of the submissions that the journal has written."""
         for note in notes:
             if not isinstance(note, LogNote):
                 raise InvariantViolation(f"unexpected note of type {type(note).__name__} in the Raft log")

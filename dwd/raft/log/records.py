@@ -223,7 +223,7 @@ def opening_frames(groups: list[GroupOpening]) -> list[Frame]:
 
 
 def decode_group_opening(group: GroupId, replica: ReplicaId, payload: memoryview) -> GroupOpening:
-    """Raises Corrupt."""
+    """Decodes the payload of a GROUP frame. Raises Corrupt."""
     try:
         doubt, witness, term, vote, commit, last_index, last_term = _GROUP.unpack_from(payload)
         compacted, _ = decode_position(payload[_GROUP.size :])

@@ -54,7 +54,7 @@ class _Group:
     held: deque[_ReplayedEntry] = field(default_factory=deque)
     suspect: Doubt = Doubt.NONE
     severed: bool = False
-    """Something may be missing between `held` and what comes next."""
+    """Entries may be missing between `held` and the next replayed write."""
 
     @property
     def first_held(self) -> int:
@@ -124,7 +124,7 @@ class Replay:
         self.segments: list[int] = []
         self._groups: dict[GroupId, _Group] = {}
         self._may_have_lost_groups = False
-        """Since the last opening, frames of groups not known here may have been lost."""
+        """Whether frames of still unknown groups may have been lost since the last segment's opening records."""
 
     def run(self, recovery: Recovery) -> None:
         """Replays every batch. Raises Corrupt, VersionRefused or StorageFailed."""
@@ -232,7 +232,7 @@ class Replay:
             name, replica = GroupId(header.group), ReplicaId(header.replica)
             damaged = self._groups.get(name)
             if damaged is None or (damaged.bounds.replica != replica and doubt is Doubt.CORRUPT):
-                # It was here, or began in a batch that may have been acknowledged: keep it, as unverified.
+                # The replica existed, or was created in a batch that may have been acknowledged: keep it, unverified.
                 damaged = self._groups[name] = _Group(bounds=GroupBounds(group=name, replica=replica))
             damaged.suspected(doubt)
         for header, payload in damage.sound:

@@ -34,7 +34,7 @@ class LogSpace:
         self._written_ms: dict[int, int] = {}
 
     def note_recovered(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
-        """Learns the age of the segments from the entries that one group has in them."""
+        """Derives the segments' ages from the timestamps of one group's recovered entries."""
         for segment in self._sizes:
             if (last := index.last_in(segment)) >= index.first:
                 self.note_entry(segment, entries[last - index.first])
@@ -44,7 +44,7 @@ class LogSpace:
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
     def fit(self, free_bytes: int) -> None:
-        """Sets the size of new segments. Ending a much larger one returns its unused part to the file system."""
+        """Sets the size of new segments. Seals the current segment if it is much larger, to free its unused space."""
         size = self._policy.allocate_bytes = fit_segment_bytes(free_bytes, self._policy.segment_bytes)
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:
             self._appender.seal(newest)

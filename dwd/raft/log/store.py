@@ -190,6 +190,7 @@ class RaftLog:
         return index.bytes if index is not None else 0
 
     def pinning(self) -> tuple[GroupId, ...]:
+        """Returns the groups with entries in segments that are too old or exceed the log's byte budget."""
         if not (last := self._space.find_last_excess_segment(self._segments)):
             return ()
         return tuple(sorted(g for g, index in self._groups.items() if 0 < (index.oldest_segment or 0) <= last))
@@ -230,7 +231,7 @@ class RaftLog:
 
         def done(positions: Sequence[Position], error: DwError | None) -> None:
             if error is not None:
-                self._take_back(part, indexes)
+                self._revert_submission(part, indexes)
                 return
             for write, sizes, index, position in zip(part.writes, part.sizes, indexes, positions, strict=True):
                 _place(index, write, sizes, position)
@@ -280,7 +281,7 @@ class RaftLog:
         self._recent.forget(group)
         self._recovered.pop(group, None)
 
-    def _take_back(self, part: _Part, indexes: Sequence[GroupIndex]) -> None:
+    def _revert_submission(self, part: _Part, indexes: Sequence[GroupIndex]) -> None:
         """Reverts to the durable state after a failed write. All writes queued behind it fail too."""
         for write, index in zip(part.writes, indexes, strict=True):
             self._recent.forget(write.group)

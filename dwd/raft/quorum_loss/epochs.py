@@ -69,7 +69,7 @@ class Epochs:
     """Stores a node's recovery epoch, and checks peers against it."""
 
     def __init__(self, files: Files, path: Path, clock: Clock) -> None:
-        """Raises Corrupt, VersionRefused."""
+        """Loads the record at `path`. Raises Corrupt or VersionRefused."""
         self._files = files
         self._path = path
         self._clock = clock

@@ -51,7 +51,7 @@ class ReplicaReport:
     commit: LogIndex
     leads: bool
     doubtful: bool
-    """Its log lost its tail: it may lack what it acknowledged."""
+    """The replica lost its log tail, so it may lack entries that it acknowledged."""
     unfit: str
     """Why this replica cannot restore the group (broken, quarantined, no data), or empty if it can."""
     members: tuple[GroupMember, ...]
@@ -254,7 +254,7 @@ def encode_report(report: NodeReport) -> bytes:
 
 
 def decode_report(encoded: bytes) -> NodeReport:
-    """Raises Corrupt."""
+    """Decodes the result of `encode_report`. Raises Corrupt."""
     try:
         document = json.loads(encoded)
         replicas = (
@@ -282,7 +282,7 @@ def encode_order(order: RecoveryOrder) -> bytes:
 
 
 def decode_order(encoded: bytes) -> RecoveryOrder:
-    """Raises Corrupt."""
+    """Decodes the result of `encode_order`. Raises Corrupt."""
     try:
         document = json.loads(encoded)
         plan = document["plan"]

@@ -16,7 +16,7 @@ from dwd.pb.raft.v1 import raft_pb2_grpc as wire
 
 
 class GrpcClocks:
-    """Implements `PeerClocks`; `register` lets others ask this node."""
+    """Implements `PeerClocks`. `register` also serves this node's clock to its peers."""
 
     def __init__(self, channels: Channels, clock: Clock) -> None:
         self._channels = channels
@@ -26,7 +26,7 @@ class GrpcClocks:
         server.add(lambda grpc_server: wire.add_ClocksServicer_to_server(_Servicer(self._clock), grpc_server))
 
     async def unix_ms(self, node: NodeId, *, seconds: float) -> int:
-        """Raises DwError."""
+        """Returns the node's wall clock time. Raises DwError."""
         stub = wire.ClocksStub(self._channels.to(node))
         reply = await call(stub.Read, pb.ReadClockRequest(), seconds=seconds, mutation=False)
         return reply.unix_ms
