@@ -44,7 +44,7 @@ class MemberStatus:
     member: Member
     match: LogIndex
     state: str
-    """ "probe", "replicate" or "snapshot"."""
+    """The replication state, which is "probe", "replicate" or "snapshot"."""
     caught_up: bool
     """A learner that may be promoted now (known to the leader alone)."""
     last_contact_seconds: float
@@ -64,7 +64,7 @@ class GroupStatus:
     role: Role
     leader: ReplicaId
     leader_node: NodeId
-    """0 when not known."""
+    """The leader's node, or 0 if it is unknown."""
     term: Term
     commit: LogIndex
     applied: LogIndex
@@ -88,7 +88,7 @@ class GroupStatus:
     """A fault detected on this node that the cluster cannot repair without an operator."""
     last_term: Term = ZERO_TERM
     witness: bool = False
-    """It votes and keeps the log, and has no state."""
+    """Whether this replica is a witness, which votes and keeps the log but has no state machine."""
     hibernating: bool = False
     """The group is idle and sends no heartbeats (`dwd.raft.host.hibernation`)."""
     version: int = 0

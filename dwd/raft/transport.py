@@ -61,9 +61,9 @@ class Activity(IntEnum):
 
     ACTIVE = 0
     IDLE = 1
-    """It ticks, but could stop."""
+    """The node still ticks, but is ready to stop."""
     QUIET = 2
-    """It has stopped ticking."""
+    """The node has stopped ticking."""
 
 
 @frozen

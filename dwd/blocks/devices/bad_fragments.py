@@ -36,7 +36,7 @@ class BadFragment:
     device: DeviceId
     key: FragmentKey
     cause: str
-    """A code: "scrub.blocks.page_checksum"."""
+    """An error code, such as "scrub:blocks.page_checksum"."""
 
 
 class BadFragments:
@@ -50,7 +50,7 @@ class BadFragments:
         self.keep(BadFragment(device=device, key=key, cause=cause))
 
     def keep(self, finding: BadFragment) -> None:
-        """Queues a finding that has been counted."""
+        """Queues a finding without counting it in the metric of bad fragments. Drops it if the queue is full."""
         if len(self._waiting) >= FINDINGS_MAX:
             _DROPPED.add(1)
             return

@@ -158,7 +158,7 @@ class Device:
         """Writes the fragments durably. Raises NoSpace, Conflict blocks.layout_fenced, Busy or StorageFailed."""
         size = sum(len(f.content) for f in fragments)
         async with self._writing.holding(size, deadline=self._writing.soon(CALL_SECONDS)):
-            volumes = self._writable()
+            volumes = self._require_writable()
             await self._require_space(repair=all(f.repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
             self._repaired.update(f.key for f in fragments if f.repair and len(self._repaired) < REPAIRED_MAX)
@@ -192,10 +192,10 @@ class Device:
         )
 
     async def delete(self, keys: Sequence[FragmentKey]) -> None:
-        await self._run_append(self._writable().delete(keys))
+        await self._run_append(self._require_writable().delete(keys))
 
     async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
-        await self._run_append(self._writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
+        await self._run_append(self._require_writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
 
     async def delete_leftovers(self, keys: Sequence[FragmentKey]) -> None:
         """Deletes the fragments that repair did not write. After REPAIRED_MAX repairs the device stops tracking them,
@@ -306,7 +306,7 @@ class Device:
         if volumes is not None:
             await volumes.close()
 
-    def _writable(self) -> Volumes:
+    def _require_writable(self) -> Volumes:
         if self.state is DeviceState.READ_ONLY:
             raise StorageFailed("blocks.device_read_only", f"device {hex_id(self.id)} is read-only: {self.reason}")
         return self.volumes

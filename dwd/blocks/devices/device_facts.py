@@ -13,7 +13,7 @@ from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, RESERVE_SHARE, VOLU
 from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 
 CLOSE_SECONDS = 5.0
-"""A disk that hangs must not keep the daemon from stopping."""
+"""The timeout for closing a device, so that a hung disk cannot keep the daemon from stopping."""
 STATS_SECONDS = 0.5
 """A disk that takes longer to report its usage counts as hung."""
 
@@ -59,7 +59,10 @@ class DeviceOptions:
     volume_bytes: int = VOLUME_BYTES
     allocate_bytes: int = ALLOCATE_BYTES
     writing_bytes_max: int = QUEUE_BYTES_MAX * 3 // 4
-    """Further fragments wait, because the journal would refuse them. The rest of its queue is for compaction."""
+    """The limit on fragment bytes being written at once.
+
+    Further fragments wait, because the journal would refuse them. The rest of the journal's queue is for compaction.
+    """
     reserve_share: float = RESERVE_SHARE
     lock: Callable[[Path], Lock] = lock_directory
 

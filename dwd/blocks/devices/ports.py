@@ -17,7 +17,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 
 
 class DeviceService(Fragments, Purging, Protocol):
-    """`LocalFragments` implements it, and describes the methods."""
+    """The operations on this node's devices. Its implementation, `LocalFragments`, documents the methods."""
 
     pacing: Pacing
 
@@ -37,7 +37,7 @@ class DeviceService(Fragments, Purging, Protocol):
 
 
 class Scrubbing(Protocol):
-    """`ScrubWorker` implements it, and describes the methods."""
+    """Controls the scrubs of this node's devices. Its implementation, `ScrubWorker`, documents the methods."""
 
     @property
     def period_days(self) -> float: ...

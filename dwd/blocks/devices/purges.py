@@ -44,7 +44,7 @@ SETTLE_SECONDS = 120.0
 
 class Purging(Protocol):
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
-        """Begins the purge `order` unless the device knows it. Returns how many volumes are left; 0 means done.
+        """Starts the purge with the ID `order`, if it is new. Returns how many volumes are left, or 0 when done.
 
         Raises StorageFailed for a device that takes no writes, Unavailable, Busy and DeadlineExceeded.
         Raises Conflict blocks.orphans_left when it is done, and fragments of the buckets remain that no row names.
@@ -73,7 +73,7 @@ class Purge:
     """One purge of one device. It searches for orphans first, so the volume scan sees deletes made meanwhile."""
 
     def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
-        """Without an `order` the position is not saved."""
+        """`order` is the purge's ID. Without it, the position is not saved."""
         directory = PassDirectory(files=device.files, path=device.path / "passes", run=device.run)
         self._passes = Passes(clock, None if order is None else directory)
         self._name = f"purge-{order}-{hashlib.sha256(repr(sorted(buckets)).encode()).hexdigest()[:16]}"
@@ -203,7 +203,7 @@ class OrphanSearch:
 
     @property
     def next_block(self) -> BlockId | None:
-        """The first block that has not been cleared, if any."""
+        """The first block that may still be an orphan, or None."""
         unread = [self._after.block] if self._after else []
         return min([*unread, *(block for block, _, _ in self._suspects)], default=None)
 

@@ -1,6 +1,6 @@
 """Serves fragment operations for this node's devices.
 
-Repair and verification read large fragments past the page cache. That saves a copy, and evicts nothing of the clients.
+Repair and verification bypass the page cache for large fragments. That saves a copy, and evicts no client data.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
 DEVICE_SHARE = 2
 """One device may use half of either limit, so a hung device does not block the others."""
 PIECE_SECONDS = 60.0
-"""How long a worker's next piece waits for memory."""
+"""How long a background worker's next read may wait for memory."""
 HUNG_SECONDS = 2.0
-"""The memory of a piece that takes longer is lent to the other devices."""
+"""If a background read takes longer than this, its memory budget is lent to the other devices."""
 
 
 class LocalFragments:

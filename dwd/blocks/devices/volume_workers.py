@@ -159,7 +159,7 @@ async def _find_sparse(volumes: Volumes, state: _DeviceCompaction, share: float)
 
 
 class SweptHere:
-    """The devices of this node, as the orphan sweep sees them."""
+    """Lists this node's writable devices for the sweep that deletes orphaned fragments."""
 
     def __init__(self, local: DeviceService) -> None:
         self._local = local
@@ -175,6 +175,7 @@ class SweptVolumes:
         self._local, self.id = local, device
 
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
+        """Lists a page of fragments whose blocks are older than `before`, with their owners."""
         return await self._local.aged(self.id, after, limit, before)
 
     async def delete_copies(self, copies: Sequence[CopyKey], *, deadline: float) -> None:

@@ -31,7 +31,7 @@ from dwd.raft.transport import (
 )
 
 RUNS_KEPT_MAX = 16
-"""Serialized runs of entries the encoder remembers; enough for the followers of a few groups to share them."""
+"""How many serialized runs of entries are cached. It is enough for the followers of a few groups to share them."""
 
 
 class Encoder:

@@ -78,7 +78,7 @@ class RaftService:
         self._handler = None
 
     def handler(self) -> TransportHandler:
-        """Raises Unavailable before the host has started, and after it stopped."""
+        """Returns the host's handler. Raises Unavailable before the host has started, and after it has stopped."""
         if self._handler is None:
             raise Unavailable("raft.not_running", "Raft has not started on this node yet, or has stopped")
         return self._handler

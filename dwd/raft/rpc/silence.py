@@ -18,13 +18,19 @@ LATE_SECONDS = 0.01
 GAP_MS_MIN, GAP_MS_MAX = 80, 400
 """Below the minimum, a node keeps up without a gap. The maximum fits two heartbeats in an election timeout."""
 OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
-"""A gap this long marks a node as overloaded for this many polls, since some iterations are still short."""
+"""A gap of OVERLOADED_MS marks a node as overloaded for OVERLOADED_LOOKS polls.
+
+The mark must last, because an overloaded event loop still has some short iterations.
+"""
 HEARD_LOOKS = 6
 """An overloaded node that sends no frame for this many polls may be dead."""
 
 
 class SilenceDetector:
-    """Calls `changed` when a silence begins or ends. It counts polls, so a pause of this process is not a silence."""
+    """Calls `changed` when a peer's frames stop or resume.
+
+    It counts polls instead of time, so a pause of this process does not make peers look silent.
+    """
 
     def __init__(self, changed: Callable[[NodeId], None]) -> None:
         self._changed = changed
@@ -95,11 +101,11 @@ class Gaps:
         return min(self.asked_ms.get(node, 0), GAP_MS_MAX) / 1000
 
     def is_overloaded(self, node: NodeId) -> bool:
-        """Returns whether that node or this one is so slow that a silence between them says little about the link."""
+        """Returns whether `node` or this node is so slow that missing frames do not imply a broken link."""
         return node in self._overloaded
 
     def is_only_slow(self, node: NodeId) -> bool:
-        """Returns whether overload explains late answers of a node whose frames still arrive."""
+        """Returns whether frames from `node` still arrive, and overload explains why they are late."""
         return self.is_overloaded(node) and any(node in heard for heard in self._heard)
 
     def look(self, heard: Iterable[NodeId] = ()) -> None:

@@ -44,7 +44,7 @@ TRANSFER_SECONDS_MAX = 24 * 3600.0
 DELIVER = "/dwd.raft.v1.Raft/Deliver"
 LIMITS = SenderLimits()
 APPEND_BYTES_MAX = 2 * MIB
-"""An append takes entries until it holds 1 MiB; the last of them may be as large by itself."""
+"""The largest Append. It takes entries until it holds 1 MiB, and the last entry may add another 1 MiB."""
 PARCEL_BYTES = 64
 CONNECT_SECONDS = 2.0
 NEWS_SECONDS = 0.02
@@ -189,7 +189,7 @@ class PeerStream:
         self._beat: Beat | None = None
         self._activity = Activity.ACTIVE
         self._was_used = False
-        """Other parcels were sent since the last Beat."""
+        """Whether other messages were sent since the last node heartbeat (`Beat`)."""
 
     def announce(self) -> None:
         """Sends a frame even if nothing is queued, to announce this node's recovery epoch."""
@@ -219,7 +219,7 @@ class PeerStream:
 
     @property
     def queued(self) -> int:
-        """Parcels that wait to be sent."""
+        """The number of messages that wait to be sent."""
         return self._sender.queued
 
     async def run(self, tasks: Tasks) -> None:

@@ -32,7 +32,7 @@ from dwd.runtime.journal.segments import HEADER_BYTES
 SEALED_SHARE = 1 / 8
 """When space is low, the newest volume is sealed once its dead bytes reach this share of a full volume."""
 DEAD_BYTES_MIN = MIB // 4
-"""Less waste is not worth sealing a volume, or compacting one that is more than half alive."""
+"""Fewer dead bytes do not justify sealing a volume, or compacting one that is more than half live."""
 TOMBSTONES_MIN = 256
 TOMBSTONES_SHARE_MAX = 1 / 64
 """Tombstones beyond this share of their volume are dropped, so they cannot pile up, or make the next volume sparse.
@@ -58,7 +58,7 @@ class _Piece:
 async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False) -> int | None:
     """Returns the volume to compact next, if any. It opens no volume. Raises whatever an append raises.
 
-    The newest volume is considered only if the device `is_quiet`, or if the share says that space is short.
+    The newest volume is considered only if the device `is_quiet`, or if a raised `live_share_min` shows that space is short.
     """
     tail = volumes.tail  # the flush covers at least this much
     await volumes.flush()
