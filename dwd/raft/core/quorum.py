@@ -28,7 +28,7 @@ def agreed_index(matches: Iterable[int]) -> LogIndex:
 
 
 def jointly_agreed(halves: Iterable[Half], match: Callable[[ReplicaId], int]) -> LogIndex:
-    """Returns the highest `match` value that a majority of every voter set has reached."""
+    """Returns the highest number that a majority of every half has reached."""
     return min(agreed_index(map(match, half)) for half in halves)
 
 

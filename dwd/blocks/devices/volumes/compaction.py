@@ -58,7 +58,7 @@ class _Piece:
 async def sparse_volume(volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False) -> int | None:
     """Returns the volume to compact next, if any. It opens no volume. Raises whatever an append raises.
 
-    The newest volume is considered only if the device `is_quiet`, or if a raised `live_share_min` shows that space is short.
+    The newest volume is considered only if the device `is_quiet`, or if `live_share_min` shows that space is short.
     """
     tail = volumes.tail  # the flush covers at least this much
     await volumes.flush()
