@@ -71,23 +71,23 @@ class DeviceReport:
     path: str
     weight: int
     failed: str
-    """Why it is out of service; empty when it serves."""
+    """Why the device is out of service, or empty if it is in service."""
     used: int
     free: int
     total: int
     fragments: int
     read_only: str = ""
-    """Why nothing can be written to it."""
+    """Why the device accepts no writes, or empty if it accepts them."""
     rebuilding: bool = False
-    """It is out of service because its index is being rebuilt."""
+    """Whether the device is out of service because its index is being rebuilt."""
     reserve: int = 0
     errors: int = 0
     full_seconds: float | None = None
     """How long it has been too full for client writes, or None if it has space."""
     hung: bool = False
-    """Its disk does not answer; the figures are the last known ones."""
+    """Whether the disk is not responding. The figures are then the last known ones."""
     missing: bool = False
-    """It is out of service because its directory does not contain it."""
+    """Whether the device is out of service because it is not found in its directory."""
     file_system_id: int = 0
 
 
@@ -110,9 +110,9 @@ class CertificateStatus:
     life: Life
     issuer: str
     authorities: Mapping[str, Life]
-    """The authorities that the node trusts, and from when until when each is valid."""
+    """The validity period of each certificate authority that the node trusts."""
     failing: str
-    """Why it was not renewed when it should have been; empty when nothing is wrong."""
+    """Why a due renewal of the certificate has not happened, or empty if nothing is wrong."""
 
 
 @frozen
@@ -125,7 +125,7 @@ class S3Listener:
 
 
 class Setting(Protocol):
-    """One key of this node's settings, as people read it; secrets are left out of `value`."""
+    """One of this node's settings, formatted for display. `value` omits secrets."""
 
     @property
     def section(self) -> str: ...
@@ -145,7 +145,7 @@ class BlockReports(Protocol):
         ...
 
     def list_unused_directories(self) -> dict[str, str]:
-        """Returns the configured directories that belong to none of those devices, each with the reason."""
+        """Returns the configured directories that hold none of the local devices, each with the reason."""
         ...
 
     def exposure(self) -> Exposure:
@@ -250,4 +250,4 @@ class AdminContext:
 
 
 OPERATOR = Caller(user="", access_key="", admin=True)
-"""Operators act on every bucket; buckets they create name an owner."""
+"""The caller for operators' requests. It may access every bucket, and must name an owner when it creates one."""

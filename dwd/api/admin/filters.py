@@ -13,7 +13,7 @@ _CALLERS = ("user", "operator", "token", "node")
 
 
 def bucket_filter(text: str) -> str:
-    """Reads "photos" or "s3://photos/". The bucket may have been deleted. Raises InvalidArgument."""
+    """Parses a bucket filter such as "photos" or "s3://photos/". The bucket need not exist. Raises InvalidArgument."""
     name = re.sub(r"^(s3|dwd)://|/$", "", text.strip().lower())
     if not _BUCKET.fullmatch(name) or (text and not name):
         raise no_match(f"{text[:64]!r} is not a valid bucket name", "specify one bucket, without a prefix or a pattern")
@@ -21,7 +21,10 @@ def bucket_filter(text: str) -> str:
 
 
 def caller_filter(text: str) -> str:
-    """Reads "user/ann". A bare name is refused, because a user and an operator may share it. Raises InvalidArgument."""
+    """Parses a caller filter such as "user/ann". Raises InvalidArgument.
+
+    A bare name is refused, because a user and an operator may share it.
+    """
     kind, _, name = text.strip().partition("/")
     if text and (not name or "*" in name):
         name = kind[:64] if "/" not in text else "NAME"

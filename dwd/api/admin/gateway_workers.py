@@ -8,7 +8,7 @@ from dwd.base.frozen import frozen
 
 
 class GatewayWorkerState(Enum):
-    """In every state but SERVING the daemon takes the worker's new connections."""
+    """A gateway worker's state. Unless it is SERVING, the daemon handles the worker's new connections."""
 
     STARTING = "starting"
     SERVING = "serving"
@@ -32,11 +32,11 @@ class GatewayWorker:
 
 @frozen
 class ChildProcesses:
-    """Sums up the gateway workers and device processes of a daemon."""
+    """The combined resource use and last failure of a daemon's gateway workers and device processes."""
 
     memory_bytes: int = 0
     largest_bytes: int = 0
     cpu_seconds: float = 0.0
     last_failure: str = ""
     failed_at: float = 0.0
-    """On the monotonic clock."""
+    """When the last failure happened, on the monotonic clock."""

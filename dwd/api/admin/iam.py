@@ -68,7 +68,7 @@ def references(kind: Entity, names: Iterable[str]) -> dict[str, str]:
 
 
 def links(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) -> list[IamEdit]:
-    """Returns the edits that give each of these entities a reference, or take it away."""
+    """Returns the edits that set the reference `attribute` on each named entity, or clear it unless `present`."""
     return [edit_of(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
 
 

@@ -34,7 +34,10 @@ class RegionSpec:
 
 
 async def own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
-    """Validates and returns this region's endpoints. Raises InvalidArgument or SafetyRefused."""
+    """Validates and returns this region's endpoints. Raises InvalidArgument or SafetyRefused.
+
+    Outside a federation, it also probes each endpoint unless `untried` is set.
+    """
     if not given and not context.regions.address():
         raise InvalidArgument(
             "federation.no_endpoint",

@@ -111,7 +111,10 @@ async def find_remote(context: AdminContext, name: str) -> RemoteRow:
 
 
 async def fetch_policy(context: AdminContext, name: str, bucket: str) -> str:
-    """Returns the policy of a remote's bucket, or nothing. Raises InvalidArgument, NotFound and the server's errors."""
+    """Returns the policy of a remote's bucket, or "" if it has none.
+
+    Raises InvalidArgument, NotFound and the server's errors.
+    """
     if not _BUCKET.fullmatch(bucket):
         raise InvalidArgument("remote.bucket", f"{bucket[:64]!r} is not a valid bucket name")
     executor = (await context.remotes.bucket(name, bucket)).executor
@@ -167,7 +170,7 @@ def check_remote(spec: RemoteSpec) -> None:
 
 
 def check_authority(authority: bytes) -> None:
-    """Raises InvalidArgument unless it is empty or holds certificates in PEM."""
+    """Raises InvalidArgument unless `authority` is empty or holds PEM certificates."""
     if authority:
         try:
             _ = client_context(authority)

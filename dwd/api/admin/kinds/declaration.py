@@ -23,7 +23,7 @@ from dwd.runtime import lazy
 
 
 class Replication(Enum):
-    """Whether other regions get it. The values are shown in the manual."""
+    """Whether a kind of configuration is replicated to other regions. The manual shows these values."""
 
     NONE = "no"
     ALL_REGIONS = "yes"
@@ -50,7 +50,7 @@ class RollbackCheck:
     """The condition in a few words, for the manual."""
     find: Callable[[StoredState], Awaitable[list[str]]]
     message: str
-    """The names take the place of `{}`."""
+    """The error message, in which `{}` stands for the names that `find` returns."""
     hint: str = ""
     only_warns: bool = False
     """The message becomes a line of the rollback's plan, and nothing is refused."""
@@ -58,10 +58,12 @@ class RollbackCheck:
 
 @frozen
 class Kind:
+    """Declares one kind of configuration or state, and how backups, replication and rollbacks treat it."""
+
     name: str
     """With a handler, this is also its section in a configuration file."""
     title: str = ""
-    """What the manual calls it. Internal state has no title, and is not listed there."""
+    """The kind's title in the manual. Internal state has none, and is not listed there."""
     tables: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
     records: Mapping[str, Saved | LeftOut] = field(default_factory=dict)
     stored_with: str = ""

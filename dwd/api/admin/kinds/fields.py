@@ -47,7 +47,7 @@ PolicyDocument = Annotated[
 
 
 def encode_policy(document: PolicyDocument) -> str:
-    """Returns the shortest form, so that an exported policy stays within the limit of size."""
+    """Returns the policy as compact JSON, so that an exported policy stays within the size limit."""
     return json.dumps(document, separators=(",", ":"), ensure_ascii=False)
 
 

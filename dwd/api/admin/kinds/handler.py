@@ -50,18 +50,18 @@ class Call:
     method: str
     fields: Mapping[str, Any] = field(repr=False)
     settings: tuple[str, ...] = ()
-    """The cluster settings that it changes. Some are only for admins, whoever may call the method."""
+    """The cluster settings that the call changes. Some need the admin role, even if the method does not."""
 
 
 @frozen(kw_only=False)
 class Reference:
-    """A field names an entry of another kind, which must be in the cluster or in the file."""
+    """A field's reference to an entry of another kind. That entry must exist in the cluster or in the file."""
 
     field_name: str
     kind: str
     name: str
     exists: bool = False
-    """It is in the cluster, even if its section omits it because the cluster made it for itself."""
+    """Whether the entry is known to exist in the cluster. Sections omit entries that the cluster made for itself."""
 
 
 class Handler(ABC, Generic[E]):
@@ -74,7 +74,7 @@ class Handler(ABC, Generic[E]):
     model: Any
     """The type E, for pydantic's TypeAdapter: a subclass of `Entry`, or a text for settings."""
     read_method: str
-    """Whoever may call this method of the admin API may read the entries, without their secrets."""
+    """The admin API method whose permission is needed to read the entries, without their secrets."""
 
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view

@@ -147,7 +147,7 @@ def _find_remote_tier(name: str, value: str) -> str:
 
 
 def _format_value(setting: AnySetting, text: str) -> str:
-    """Returns the value as people read it, unless that form is rounded. Raises InvalidArgument."""
+    """Returns the value in display form, or in stored form if the display form rounds it. Raises InvalidArgument."""
     value = setting.parse(text)
     with suppress(InvalidArgument):
         if setting.parse(shown := setting.kind.show(value)) == value:

@@ -18,7 +18,7 @@ R = TypeVar("R")
 
 
 class Servicer:
-    """A node builds each servicer once, at its first call."""
+    """The base class of admin servicers. A node builds each servicer once, when it is first called."""
 
     def __init__(self, context: AdminContext) -> None:
         self._context = context
@@ -31,7 +31,7 @@ async def ask_nodes(
     local: Callable[[], Awaitable[R]] | R,
     nodes: Iterable[NodeId] | None = None,
 ) -> dict[NodeId, R]:
-    """Calls a method on these nodes, or on all. Returns the replies that came in time, in the order of the nodes.
+    """Calls a method on `nodes`, or on all nodes if None. Returns the replies that arrived in time, in node order.
 
     `local` is this node's reply, or a function that builds it. Its errors are raised.
     """

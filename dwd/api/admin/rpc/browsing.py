@@ -229,7 +229,7 @@ def _describe_version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.Obj
 
 
 async def _keys_of(context: AdminContext, owner: str) -> Keys:
-    """Chooses the owner's newest key without limits, which a rotation of keys removes last."""
+    """Returns the owner's newest active key without limits, because a key rotation removes that key last."""
     account = await user_view(context, owner)
     await context.meta.refresh_view(deadline=context.deadline())
     unlimited = (

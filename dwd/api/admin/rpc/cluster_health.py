@@ -112,5 +112,5 @@ def _check_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 
 def offset(seconds: float) -> str:
-    """Says how far a clock is off, and which way."""
+    """Formats a clock offset, such as "1.5 s ahead of" or "0.7 s behind"."""
     return f"{abs(seconds):.1f} s {'ahead of' if seconds > 0 else 'behind'}"

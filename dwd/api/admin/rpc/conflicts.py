@@ -68,7 +68,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
 
     async def ShowConflict(self, request: pb.ShowConflictRequest, context: Context) -> pb.ConflictInfo:
         federation, row = await self._bucket(request.bucket)
-        record = await self._find(row, request.key, request.id)
+        record = await self._find_conflict(row, request.key, request.id)
         info = self._describe_conflict(row, record, federation.charter)
         for described, side in ((info.current, record.current_object), (info.loser, record.loser_row)):
             if self._context.role_of(peer_of(context)) not in CONTENTS:
@@ -81,7 +81,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         self, request: pb.GetConflictSideRequest, context: Context
     ) -> AsyncIterator[admin_pb2.GetObjectReply]:
         _, row = await self._bucket(request.bucket)
-        record = await self._find(row, request.key, request.id)
+        record = await self._find_conflict(row, request.key, request.id)
         side = record.current_object if request.current else record.loser_row
         if side is None:
             raise NotFound(
@@ -95,7 +95,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
 
     async def ResolveConflict(self, request: pb.ResolveConflictRequest, context: Context) -> pb.ConflictOutcome:
         federation, row = await self._bucket(request.bucket)
-        record, deadline = await self._find(row, request.key, request.id), self._context.deadline()
+        record, deadline = await self._find_conflict(row, request.key, request.id), self._context.deadline()
         case = OpenConflict(context=self._context.regions.objects, row=row, record=record, who=peer_of(context).name)
         new_key = await resolve(case, federation, request, self._context.regions.webhooks, deadline=deadline)
         return pb.ConflictOutcome(
@@ -147,7 +147,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         federation = await regions.paxos.federation(deadline=deadline)
         return federation, await fresh_bucket(regions.objects, name, deadline=deadline)
 
-    async def _find(self, row: BucketRow, key: str, conflict_id: str) -> ConflictRecord:
+    async def _find_conflict(self, row: BucketRow, key: str, conflict_id: str) -> ConflictRecord:
         KEY.check(key)
         dot = inbox.dot_of(conflict_id) if conflict_id else None
         return await inbox.find(self._context.meta, row.name, key, dot, deadline=self._context.deadline())

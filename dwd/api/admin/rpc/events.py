@@ -110,7 +110,10 @@ def event_message(row: EventRow) -> pb.Event:
 
 
 def node_subject(topology: Topology, wanted: str) -> str:
-    """Finds a node by name or id, also one that was removed. Raises NotFound, InvalidArgument."""
+    """Returns the event subject of a node, given its name or ID. The node may have been removed.
+
+    Raises NotFound or InvalidArgument.
+    """
     names = {hex_id(row.node): row.name for row in topology.removed}
     names |= {hex_id(row.node): row.name for row in topology.nodes}
     if wanted in names.values():
