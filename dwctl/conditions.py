@@ -156,7 +156,7 @@ def _check_upgrade(client: Client, wanted: str) -> Seen:
     phase = status.upgrade.phase.replace(" ", "-")
     # The last node of a rollback may switch after the record says that it is over.
     late = phase == "rolled-back" and any(node.release in {"", status.upgrade.target} for node in status.nodes)
-    # A job that was just started has yet to change the record, which still tells how the job before it ended.
+    # A job that was just started has not updated the record yet, which still shows the previous job's outcome.
     outdated = status.HasField("job") and status.job.job != status.upgrade.job
     return Seen(holds=phase == wanted and not late and not outdated, found=status.summary)
 

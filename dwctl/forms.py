@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import Any
 
 SCHEMA_VERSION = 1
-"""It rises when a field of any document is removed or changes its meaning. New fields do not raise it."""
+"""This version increases when a document's field is removed or changes its meaning, but not when one is added."""
 HANDLES = ("id", "job", "token", "secret")
 """The fields that --quiet prints for a single result. Scripts need them next, and some are shown only once."""
 

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
 
 @frozen
 class Listed:
+    """An object as a bucket listing reports it."""
+
     key: str
     size: int
     etag: str

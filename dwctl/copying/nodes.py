@@ -24,7 +24,7 @@ BYTES_PER_SECOND_MIN = 64 * KIB
 
 
 def seconds_for(size: int) -> float:
-    """Returns a timeout for a call that moves so many bytes. Only programs written for 1.2 use it."""
+    """Returns a timeout for a call that transfers `size` bytes. Only programs written for 1.2 use this function."""
     return CALL_SECONDS + size / BYTES_PER_SECOND_MIN
 
 

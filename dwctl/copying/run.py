@@ -27,7 +27,7 @@ SMALL_BYTES_MAX = BUNDLED_BYTES_MAX
 
 @frozen
 class Item:
-    """A file and its object. `size` is that of the source, and `listed` is None where there is no object."""
+    """A file and its object. `size` is the source's size, and `listed` is None if the object does not exist."""
 
     path: str
     key: str

@@ -213,8 +213,8 @@ def status(sink: Output, directory: DirOption = None, context: ContextOption = N
     folder = folder_of(directory, context)
     nodes = [
         (f"{region}/{view.node.name}" if region else view.node.name, view)
-        for region, place in clusters_of(folder).items()
-        for view in cluster.views(place, load_plan(place))
+        for region, region_folder in clusters_of(folder).items()
+        for view in cluster.views(region_folder, load_plan(region_folder))
     ]
     columns = (
         "node",
@@ -311,8 +311,10 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
     if not installed or (release and Release.parse(release) not in installed):
         hint = f"install it: dwd slot install ARTEFACT --slots {shell_word(slots)}"
         raise NotFound("dev.no_slot", f"{slots} contains no slot {release}".rstrip(), hint=hint)
-    for place in clusters_of(folder).values():
-        if place.plan.exists() and ((known := load_plan(place).supervision) is None or known.slots != str(directory)):
+    for region_folder in clusters_of(folder).values():
+        if region_folder.plan.exists() and (
+            (known := load_plan(region_folder).supervision) is None or known.slots != str(directory)
+        ):
             hint = "omit --slots, or pass another --dir"
             raise Conflict("dev.other_slots", f"the cluster in {folder.root} does not run from {slots}", hint=hint)
     return Supervision(slots=str(directory), release=release or str(installed[0]))

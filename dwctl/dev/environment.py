@@ -88,9 +88,9 @@ def _format_settings(reader: Reader, facts: dict[str, str]) -> list[str]:
             return _format_section(PROFILE, type="s3", provider="Other", endpoint=endpoint, region=region, **secrets)
         case Reader.S3CMD:
             scheme, _, host = endpoint.partition("://")
-            place = {"host_base": host, "host_bucket": host, "use_https": str(scheme == "https")}
-            place["ca_certs_file"] = bundle
-            return _format_section("default", **place, bucket_location=region, access_key=key, secret_key=secret)
+            server = {"host_base": host, "host_bucket": host, "use_https": str(scheme == "https")}
+            server["ca_certs_file"] = bundle
+            return _format_section("default", **server, bucket_location=region, access_key=key, secret_key=secret)
         case _:
             assert_never(reader)
 

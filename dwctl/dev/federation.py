@@ -35,8 +35,8 @@ def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[
     start_relay(folder)
 
     def start(name: str) -> None:
-        place = folder.region(name)
-        cluster.bring_up(place, load_plan(place), lambda text: report(f"{name}: {text}"))
+        region_folder = folder.region(name)
+        cluster.bring_up(region_folder, load_plan(region_folder), lambda text: report(f"{name}: {text}"))
 
     with ThreadPoolExecutor(len(plan.regions)) as pool:
         list(pool.map(start, plan.regions))
@@ -51,13 +51,13 @@ def down(folder: DevFolder) -> tuple[list[str], list[str]]:
     """Stops all daemons and the relay, whatever state the plans are in. Returns the names of all nodes, and of those
     that had to be killed.
     """
-    places = [DevFolder(root=path.parent) for path in sorted(folder.root.glob(f"*/{folder.plan.name}"))]
-    names = [f"{place.root.name}/{name}" for place in places for name in daemon_names(place)]
+    region_folders = [DevFolder(root=path.parent) for path in sorted(folder.root.glob(f"*/{folder.plan.name}"))]
+    names = [f"{region.root.name}/{name}" for region in region_folders for name in daemon_names(region)]
     killed = processes.stop(folder, names) + processes.stop(folder, [RELAY])
     with suppress(DwError):  # a damaged directory is stopped all the same
         write_federation(folder)
-    for place in (folder, *places):
-        forget(place.cluster)
+    for region in (folder, *region_folders):
+        forget(region.cluster)
     return names, killed
 
 
@@ -112,21 +112,21 @@ def _federate(folder: DevFolder, plan: FederationPlan, report: cluster.Report) -
     founder = folder.region(first)
     _retry_step(founder, "creating the federation", partial(_create_federation, founder), report)
     for name in others:
-        place = folder.region(name)
-        _retry_step(place, "joining", partial(_join, founder, place, witness=name == plan.witness), report)
+        region = folder.region(name)
+        _retry_step(region, "joining", partial(_join, founder, region, witness=name == plan.witness), report)
     key = cluster.read_key(founder)["access_key"]
     for name in plan.regions:
-        place = folder.region(name)
-        _retry_step(place, "waiting until all regions are ready", partial(_are_all_ready, plan), report)
+        region = folder.region(name)
+        _retry_step(region, "waiting until all regions are ready", partial(_are_all_ready, plan), report)
         if name != plan.witness:
-            _retry_step(place, "waiting for the access key", partial(_knows_key, key), report)
+            _retry_step(region, "waiting for the access key", partial(_knows_key, key), report)
 
 
-def _retry_step(place: DevFolder, activity: str, attempt: Callable[[Client], bool], report: cluster.Report) -> None:
+def _retry_step(region: DevFolder, activity: str, attempt: Callable[[Client], bool], report: cluster.Report) -> None:
     """Retries `attempt` in a region until it returns True. Raises permanent errors, or Unavailable on timeout."""
-    report(f"{place.root.name}: {activity}")
+    report(f"{region.root.name}: {activity}")
     deadline, last = time.monotonic() + STEP_SECONDS, ""
-    with connected(read_cluster(place.cluster)) as client:
+    with connected(read_cluster(region.cluster)) as client:
         while time.monotonic() < deadline:
             try:
                 if attempt(client):
@@ -139,8 +139,8 @@ def _retry_step(place: DevFolder, activity: str, attempt: Callable[[Client], boo
             time.sleep(cluster.POLL_SECONDS)
     raise Unavailable(
         "dev.not_federated",
-        f"{place.root.name} is still {activity} after {STEP_SECONDS:.0f} s{last}",
-        hint=f"see `dwctl region list --context {shell_word(place.root)}`, or run the same command again",
+        f"{region.root.name} is still {activity} after {STEP_SECONDS:.0f} s{last}",
+        hint=f"see `dwctl region list --context {shell_word(region.root)}`, or run the same command again",
     )
 
 
@@ -154,28 +154,28 @@ def _are_all_ready(plan: FederationPlan, client: Client) -> bool:
     return {region.name for region in reply.regions if not region.seeding} >= set(plan.regions)
 
 
-def _list_endpoints(place: DevFolder) -> list[str]:
-    return [node.regions for node in load_plan(place).nodes]
+def _list_endpoints(region: DevFolder) -> list[str]:
+    return [node.regions for node in load_plan(region).nodes]
 
 
-def _create_federation(place: DevFolder, client: Client) -> bool:
-    name = place.root.name
+def _create_federation(region: DevFolder, client: Client) -> bool:
+    name = region.root.name
     if name not in _list_members(client):
         client.change(
-            client.regions.InitRegion, client.regions_pb.InitRegionRequest(name=name, endpoints=_list_endpoints(place))
+            client.regions.InitRegion, client.regions_pb.InitRegionRequest(name=name, endpoints=_list_endpoints(region))
         )
     return True
 
 
-def _join(founder: DevFolder, place: DevFolder, client: Client, *, witness: bool) -> bool:
-    name = place.root.name
+def _join(founder: DevFolder, region: DevFolder, client: Client, *, witness: bool) -> bool:
+    name = region.root.name
     if name not in _list_members(client):
         with connected(read_cluster(founder.cluster)) as inviter:
             request = inviter.regions_pb.InviteRegionRequest(name=name, witness=witness)
             token = inviter.change(inviter.regions.InviteRegion, request).token
         client.change(
             client.regions.JoinRegion,
-            client.regions_pb.JoinRegionRequest(token=token, endpoints=_list_endpoints(place)),
+            client.regions_pb.JoinRegionRequest(token=token, endpoints=_list_endpoints(region)),
         )
     elif not witness:  # the last attempt may have broken off before it started the job
         client.change(client.jobs.StartJob, client.jobs_pb.StartJobRequest(kind="region.seed"))

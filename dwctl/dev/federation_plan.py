@@ -127,7 +127,7 @@ def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
             lines.append(f"node_port = {node.regions.rpartition(':')[2]}")
     for name in spec.regions:
         folder.region(name).root.mkdir(parents=True, exist_ok=True)
-        own = Plan(
+        region_plan = Plan(
             cluster=name,
             profile=spec.profile,
             nodes=nodes[name],
@@ -137,7 +137,7 @@ def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
             proxies=tuple(proxies[name]),
             supervision=spec.supervision,
         )
-        write_plan(folder.region(name), own)
+        write_plan(folder.region(name), region_plan)
     folder.node(RELAY).mkdir(exist_ok=True)
     write_whole(folder.config(RELAY), "\n".join(lines) + "\n")
     write_whole(folder.federation, json.dumps(asdict(plan), indent=2) + "\n")

@@ -243,10 +243,10 @@ def free_ports(count: int, *, supervised: bool = False) -> list[int]:
     ports, offsets = _read_port_range(), (0, SUPERVISOR_PORT_OFFSET) if supervised else (0,)
     chosen: list[int] = []
     with ExitStack() as held:
-        for place in itertools.islice(_places, len(ports)):
+        for position in itertools.islice(_places, len(ports)):
             if len(chosen) == count:
                 break
-            port = ports[place % len(ports)]
+            port = ports[position % len(ports)]
             if all(port + offset in ports and _try_bind(port + offset, held) for offset in offsets):
                 chosen.append(port)
     for _ in range(offsets[-1]):  # the next call must not hand out what is left free here

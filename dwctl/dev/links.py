@@ -72,7 +72,10 @@ def change(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) -> N
 
 
 def carried(folder: DevFolder) -> dict[Pair, int]:
-    """Returns the bytes that went each way since the relay started. Raises Unavailable when it does not answer."""
+    """Returns the bytes relayed in each direction since the relay started, and makes it reload its rules.
+
+    Raises Unavailable if the relay does not respond.
+    """
     address = ("127.0.0.1", load_federation(folder).relay_port)
     try:
         with socket.create_connection(address, ANSWER_SECONDS) as connection, connection.makefile("rb") as stream:

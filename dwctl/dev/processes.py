@@ -81,8 +81,8 @@ def live_pid(folder: DevFolder, name: str) -> int | None:
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
     except (OSError, ValueError):
         return None
-    mine = str(folder.config(name).resolve()).encode() in command
-    return pid if mine and _read_state_letter(pid) not in {"Z", "X", ""} else None
+    is_this_node = str(folder.config(name).resolve()).encode() in command
+    return pid if is_this_node and _read_state_letter(pid) not in {"Z", "X", ""} else None
 
 
 def adopt(folder: DevFolder, names: list[str]) -> None:
