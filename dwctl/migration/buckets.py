@@ -34,7 +34,7 @@ class BucketPlanner:
 
     def __init__(self, plan: Plan, source: Source) -> None:
         self._plan, self._client, self._remote = plan, plan.client, source.remote
-        self._ours: set[str] = set()
+        self._being_copied: set[str] = set()
         client = plan.client
         self._copying = [f"copying from {address}" for address in source.addresses]
         self._finished = [f"finished from {address}" for address in source.addresses]
@@ -59,12 +59,12 @@ class BucketPlanner:
         )
         if config.migration in self._finished:  # the operator manages its settings now
             return
-        self._ours |= {name} if config.migration in self._copying else set()
+        self._being_copied |= {name} if config.migration in self._copying else set()
         encryption, named_key = self._choose_encryption(name, files.get("bucket-encryption.xml", ""))
         if existing is None:
             request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
             plan.add("bucket", client.stub.CreateBucket, request)
-        elif name not in self._ours and (obstacle := self._find_obstacle(existing, config)):
+        elif name not in self._being_copied and (obstacle := self._find_obstacle(existing, config)):
             plan.conflicts.append(f"bucket {name} {obstacle}, or leave it out with --bucket")
             return
         elif encryption and (existing.encryption != "on" or (named_key and not existing.named_key)):
@@ -79,7 +79,7 @@ class BucketPlanner:
         self._plan_quota(name, files.get("quota.json", ""), exists=existing is not None)
         lost = [what for file, (sign, what) in _TARGETS.items() if sign in files.get(file, "")]
         plan.omissions += [f"bucket {name}: {what}" for what in (*lost, *sorted(files.keys() - BUCKET_FILES))]
-        if name not in self._ours:
+        if name not in self._being_copied:
             self._make_compatible(name, exists=existing is not None)
             self._document(name, "migration", self._copying[0])
         self._document(name, "migration", self._finished[0], is_final=True)
@@ -122,10 +122,10 @@ class BucketPlanner:
             self._plan.omissions.append(f"bucket {name}: {what}")
         return "on" if _read_element(document, "SSEAlgorithm") else "", key if key in self._named_keys else ""
 
-    def _plan_versioning(self, name: str, document: str, now: str) -> None:
+    def _plan_versioning(self, name: str, document: str, current: str) -> None:
         """Plans versioning. A suspended bucket may have versions, so versioning stays enabled until the end."""
         if (status := _read_element(document, "Status")) and (
-            now == "off" or (now, status) == ("suspended", "Enabled")
+            current == "off" or (current, status) == ("suspended", "Enabled")
         ):
             self._document(name, "versioning", _ENABLED)
         if status == "Suspended":
@@ -145,7 +145,7 @@ class BucketPlanner:
             self._plan.notes.append(f"bucket {name} is private, because {why}")
             return ""
 
-    def _plan_policy(self, name: str, document: str, now: str) -> None:
+    def _plan_policy(self, name: str, document: str, current: str) -> None:
         plan, client = self._plan, self._client
         try:
             translated = translate(json.loads(document or "{}"), of_bucket=True)
@@ -153,9 +153,9 @@ class BucketPlanner:
             plan.omissions.append(f"bucket {name}: its policy, which is not JSON")
             return
         plan.notes += [f"the policy of bucket {name} loses {what}" for what in translated.dropped]
-        if now and not (translated.document and means_the_same(now, translated.document)):
+        if current and not (translated.document and means_the_same(current, translated.document)):
             plan.conflicts.append(f"bucket {name} has another policy; remove it, or make both the same")
-        if now or not translated.document:
+        if current or not translated.document:
             return
         checked = plan.check("policy", translated.document, name)
         if problem := translated.problem or checked.problem:
@@ -197,7 +197,7 @@ class BucketPlanner:
             return
         if checked.problem:
             plan.omissions.append(f"bucket {name}: its {kind} configuration: {checked.problem}")
-        elif replaces and name not in self._ours:
+        elif replaces and name not in self._being_copied:
             plan.conflicts.append(f"bucket {name} has another {kind} configuration; make both the same")
         else:
             request = client.configuration_pb.BucketDocumentRequest(bucket=name, kind=kind, document=document)

@@ -62,12 +62,12 @@ class IdentityPlanner:
             keys[key.parent].append(key)
         groups = {name: self._group(name) for name in sorted(export.groups)}
         for user in sorted(export.users, key=lambda account: account.id):
-            own = {name: target for name, target in groups.items() if user.id in export.groups[name].members}
-            if (disabled := [name for name in own if not export.groups[name].enabled]) and user.enabled:
+            user_groups = {name: target for name, target in groups.items() if user.id in export.groups[name].members}
+            if (disabled := [name for name in user_groups if not export.groups[name].enabled]) and user.enabled:
                 why = f"MinIO refuses all members of the disabled group {first_few(disabled)}"
                 self._plan.notes.append(f"user {user.id} is disabled, because {why}")
             enabled = user.enabled and not disabled
-            self._plan_user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), own, enabled=enabled)
+            self._plan_user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), user_groups, enabled=enabled)
         if self._root in keys:
             self._plan_policy(ROOT_POLICY, _EVERYTHING, is_used=True)
             self._plan_user(self._root, keys.pop(self._root), (ROOT_POLICY,), {}, enabled=True)

@@ -78,7 +78,10 @@ def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
 
 
 def narrowings(document: str) -> Iterator[str]:
-    """Yields what dwd may refuse under a policy, although MinIO allows it. The policy must translate."""
+    """Describes the requests that dwd may deny under a policy, although MinIO allows them.
+
+    The policy must be translatable.
+    """
     for statement in _read_statements(json.loads(document)):
         named, allows = match_actions(statement), statement["Effect"] == "Allow"
         for action, needed, request in _ALSO_NEEDED:
@@ -192,7 +195,7 @@ def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator
 
 
 def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
-    """Yields actions with their resources. Those on buckets and objects stay together if that changes nothing."""
+    """Yields pairs of actions and resources. Bucket and object actions stay together if the meaning is the same."""
     objects = _add_folders(_get_patterns(statement))
     buckets = _match_buckets(objects)
     whole = {bucket if bucket in objects and bucket.endswith("*") else f"{bucket}/*" for bucket in buckets}

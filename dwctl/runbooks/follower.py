@@ -46,7 +46,7 @@ class Follower:
         self._job, self._context, self._sink, self._scripts, self._attend = job, context, sink, scripts, attend
         self._shown: dict[str, tuple[str, str]] = {}
         self._unreported: pb.RunbookWord | None = None
-        self._heard, self._deadline = time.monotonic(), current().deadline()
+        self._last_reply_at, self._deadline = time.monotonic(), current().deadline()
 
     def follow(self) -> None:
         """Follows the run to its end. An interrupt leaves it running.
@@ -65,7 +65,7 @@ class Follower:
             except DwError as error:
                 if not error.retryable:
                     raise
-                if time.monotonic() > min(self._deadline, self._heard + SILENT_SECONDS_MAX):
+                if time.monotonic() > min(self._deadline, self._last_reply_at + SILENT_SECONDS_MAX):
                     message = f"stopped following {self._job} before it finished: {error.message}"
                     raise OutcomeUnknown("job.not_over", message, hint=see, job=self._job) from error
             time.sleep(AGAIN_SECONDS)
@@ -85,10 +85,10 @@ class Follower:
                     self._run_script(client, step)
                 elif step.wants in {"approval", "answer"}:
                     self._attend(step)
-            self._heard = time.monotonic()
+            self._last_reply_at = time.monotonic()
             if run.over:
                 return client.ask(client.runbooks.GetRunbookRun, make_request(job=self._job))
-            if self._heard > self._deadline:
+            if self._last_reply_at > self._deadline:
                 raise DeadlineExceeded("dwctl.timeout", "--timeout has expired")
             time.sleep(LOOK_SECONDS)
 
@@ -105,7 +105,7 @@ class Follower:
         report = client.runbooks_pb.RunbookWord(job=self._job, step=step.step)
         try:
             claim = client.change(client.runbooks.ClaimRunbookScript, report)
-        except Conflict:  # another terminal of the starter was faster, or the run is paused
+        except Conflict:  # the operator's other terminal claimed it first, or the run is paused
             return
         report.attempt = claim.attempt
         chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}

@@ -23,7 +23,7 @@ PROGRAM = __name__.partition(".")[0] + ".main"
 
 
 class Trial:
-    """Runs dwctl with contexts of its own, so that the operator's current one stays as it is."""
+    """Runs dwctl with separate contexts, so that the operator's current context does not change."""
 
     def __init__(self, root: Path, answers: Mapping[str, str]) -> None:
         self._root, self._answers = root, answers

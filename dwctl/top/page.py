@@ -112,9 +112,9 @@ def _render_panel(
             (heading.name, "bold cyan" if focused and i == column else "dim") for i, heading in enumerate(panel.columns)
         ]
         lines.append([(" ", ""), *_align_cells(panel, sizes, names)])
-    for place, row in enumerate(on_screen, first):
+    for index, row in enumerate(on_screen, first):
         line = _align_cells(panel, sizes, [(visible(cell.text), cell.style) for cell in row.cells])
-        if focused and place == position:
+        if focused and index == position:
             text = "".join(text for text, _ in line)
             lines.append(spread([(f">{text}", "reverse")], [], width, fill=(" ", "reverse")))
         else:

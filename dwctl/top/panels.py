@@ -40,7 +40,7 @@ Facts = Iterable[tuple[str, str]]
 
 @frozen
 class Row:
-    """`key` stays the same from one overview to the next. `details` is called only for a row that is opened."""
+    """A panel row. `key` stays the same between refreshes. `details` is called only when the row is opened."""
 
     key: str
     cells: tuple[Cell, ...]
@@ -124,7 +124,7 @@ def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
     names = {node.id: node.name or node.id for node in found.status.nodes}
     loads = {shard.group: shard for shard in found.shards}
     shards = tuple(_build_shard_row(group, loads.get(group.group), names) for group in found.status.groups)
-    alerts = tuple(_build_alert_row(place, alert, found.status.now_unix_ms) for place, alert in enumerate(found.alerts))
+    alerts = tuple(_build_alert_row(rank, alert, found.status.now_unix_ms) for rank, alert in enumerate(found.alerts))
     return (
         Panel(name="nodes", columns=NODE_COLUMNS, rows=tuple(_build_node_rows(found.status, rates))),
         Panel(name="shards", columns=SHARD_COLUMNS, rows=shards, order=3),
@@ -148,7 +148,7 @@ def _build_node_rows(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iter
         devices.setdefault(device.node, []).append(device)
     busiest = max((max(list(history)[-HISTORY_CELLS:]) for history in rates.node_history.values()), default=0.0)
     for node in status.nodes:
-        up, own = node.state == "up", [device for device in devices.get(node.id, []) if device.total_bytes]
+        up, disks = node.state == "up", [device for device in devices.get(node.id, []) if device.total_bytes]
         drawn = cells.sparkline(rates.node_history.get(node.id, ()), HISTORY_CELLS, top=busiest)
         row = (
             *(Cell(node.name or node.id, "bold"), _render_node_state(node), Cell(node.zone or "-")),
@@ -160,8 +160,8 @@ def _build_node_rows(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iter
             cells.count(behind.get(node.id)),
             cells.seconds(node.clock_offset_seconds if up else None, slow=CLOCK_SECONDS),
             cells.count(leads[node.id]),
-            cells.size(sum(device.used_bytes for device in own) if own else None),
-            cells.share(max((1 - device.free_bytes / device.total_bytes for device in own), default=None)),
+            cells.size(sum(device.used_bytes for device in disks) if disks else None),
+            cells.share(max((1 - device.free_bytes / device.total_bytes for device in disks), default=None)),
             *(Cell(node.version or "-", "dim"), Cell(drawn, "cyan")),
         )
         yield Row(key=node.id, cells=row, details=partial(_describe_node, node, devices.get(node.id, [])))
@@ -294,11 +294,11 @@ def _describe_job(job: jobs_pb2.JobInfo) -> Facts:
     yield "see", f"dwctl job watch {job.job}"
 
 
-def _build_alert_row(place: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
+def _build_alert_row(rank: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
     """Builds an alert's row. Its first column sorts in the node's order, most severe first."""
     name, loud = alert.id or alert.rule, alert.state == "firing" and not alert.muted_by
     row = (
-        Cell(alert.severity, COLOURS.get(alert.severity, "") if loud else "dim", place),
+        Cell(alert.severity, COLOURS.get(alert.severity, "") if loud else "dim", rank),
         *(Cell(alert.id or "-", "bold"), cells.state("muted" if alert.muted_by else alert.state)),
         *(cells.seconds(max(0, now_unix_ms - alert.fired_unix_ms) / 1000), Cell(alert.summary)),
     )

@@ -42,7 +42,7 @@ class View:
     done: bool = False
 
     def sorting(self, panel: Panel) -> tuple[int, bool]:
-        """Returns the column, and whether it descends. Figures descend unless reversed, and words ascend."""
+        """Returns the sort column and whether the order is descending. By default, numbers descend and text ascends."""
         column, flipped = self.order.get(panel.name, (panel.order, False))
         return column, panel.columns[column].is_number != flipped
 

@@ -47,7 +47,7 @@ def _connect_to_capable_node(first: Client) -> Iterator[Client]:
             f"all reachable nodes run {first.version}, which does not support managed upgrades",
             hint=f"{first_few(silent)} may support them; retry once it is back" if silent else BY_HAND,
         )
-    # A token is taken at other addresses, which only its context has.
+    # Tokens are accepted at different addresses, which only the token's context lists.
     with connect(first.cluster if first.cluster.token else first.cluster.reached_at(addresses), KNOWN_SINCE) as client:
         yield client
 

@@ -54,10 +54,10 @@ class Lines:
     def show(self, seen: Seen) -> None:
         job = seen.job
         tenth = str(job.done * 10 // job.total) if job.total else ""
-        place = (job.state, job.step_name, seen.trouble, tenth)
-        if not job.over and (place != self._last or job.blocker not in {"", self._blocker}):
+        status = (job.state, job.step_name, seen.trouble, tenth)
+        if not job.over and (status != self._last or job.blocker not in {"", self._blocker}):
             self._sink.note(line(seen))
-        self._last, self._blocker = place, job.blocker
+        self._last, self._blocker = status, job.blocker
 
 
 class Bar:
