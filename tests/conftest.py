@@ -22,7 +22,13 @@ SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
 PLAIN = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback)
 """The default draws each traceback with its local variables, which takes longer than most tests."""
-pytest_plugins = ["pytester", "tests.offline", "tests.parts", "tests.sampling", "tests.scheduling"]
+pytest_plugins = [
+    "pytester",
+    "tests.support.offline",
+    "tests.support.parts",
+    "tests.support.sampling",
+    "tests.support.scheduling",
+]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
 

@@ -36,7 +36,7 @@ from dwd.blocks.placement.core.profiles import ALIASES, Kind, parse_profile
 from dwd.runtime.concurrency import for_each_concurrent
 from perf.harness import disk
 from perf.harness.percentiles import percentiles_ms, written
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 T = TypeVar("T")
 PROFILES = ("none", "replica-2", "replica-3", "rs-2-1", "rs-4-2", "raid6-8", "raidz3-8", *ALIASES)

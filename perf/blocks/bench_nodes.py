@@ -43,8 +43,8 @@ from perf.blocks.bench_placement import cluster, planned
 from perf.cluster.scale.fleet import ZONES
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster
 from perf.harness.percentiles import percentiles_ms, written
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
-from tests.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.support.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
 
 T = TypeVar("T")
 OBJECT_BYTES = 256 * KIB

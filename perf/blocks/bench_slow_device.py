@@ -22,7 +22,7 @@ from dwctl.dev import cluster as dev
 from dwctl.dev.layout import DevFolder
 from perf.harness import s3_load
 from perf.harness.cluster import Cluster
-from tests.testing_daemon import faulty_daemon
+from tests.support.testing_daemon import faulty_daemon
 
 MIB = 1024 * 1024
 SLOW_MS = 500

@@ -27,9 +27,9 @@ from dwd.base.ids import AUDIT_GROUP
 from dwd.base.units import DAY_MS
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.recording.ports import AuditReader
-from tests.fakes.audit_nodes import AuditNode, act, audit_nodes, settled
-from tests.fakes.manual_clock import EPOCH_MS
-from tests.fakes.meta_group import CLUSTER
+from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes, settled
+from tests.support.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.meta_group import CLUSTER
 
 QUERY_SECONDS_MAX = 1.0
 VERIFIED_PER_SECOND_MIN = 100_000

@@ -28,8 +28,8 @@ from dwd.features.metrics.local import STEP, LocalHistory
 from dwd.features.metrics.resolutions import RESOLUTIONS
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import NOW, Query, Read, Span
-from tests.fakes.history_node import MIDNIGHT_MS, declaration
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.history_node import MIDNIGHT_MS, declaration
+from tests.support.fakes.manual_clock import ManualClock
 
 COUNTERS, GAUGES, HISTOGRAMS, SERIES_EACH = 60, 60, 24, 6
 NOISY = 2

@@ -30,8 +30,8 @@ from perf.api.bench_cost import BUCKET, Kind, System, measure
 from perf.harness.aims import KIB
 from perf.harness.cluster import Cluster
 from perf.harness.meter import Meter
-from tests.fakes.collector import collecting
-from tests.fakes.rest import rest
+from tests.support.fakes.collector import collecting
+from tests.support.fakes.rest import rest
 
 SERIES = 10_000
 SCRAPES = 15

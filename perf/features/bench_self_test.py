@@ -32,8 +32,8 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.observability import logs
 from perf.meta.bench_listing import BUCKET, Figure, clone
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 
 ROUNDS = 9
 SCOPE = Scope(framework=Framework.HIPAA, bucket=BUCKET)

@@ -25,7 +25,7 @@ from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.core.statements import Dialect, Encoding
 from perf.harness.aims import judged
 from perf.harness.cluster import TICKS_PER_SECOND
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_worker import Sql
 
 TOTAL_TIMES_MAX, QUERY_TIMES_MAX = 1.5, 3.0
 POLL_SECONDS = 0.02

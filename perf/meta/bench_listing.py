@@ -25,7 +25,7 @@ from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AgedVersions, PutObject
 from dwd.meta.core.shard.queries import ListObjects
 from dwd.meta.core.versions import NEWEST
-from tests.fakes.meta_group import EPOCH_MS, Group
+from tests.support.fakes.meta_group import EPOCH_MS, Group
 
 BUCKET = "data"
 FOLDER_KEYS = 100

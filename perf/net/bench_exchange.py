@@ -48,7 +48,7 @@ from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from tests.fakes.memory_blocks import SeededRng
+from tests.support.fakes.memory_blocks import SeededRng
 
 CLUSTER = ClusterId("c1" * 16)
 HERE, THERE = NodeId(1), NodeId(2)

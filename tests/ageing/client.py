@@ -15,7 +15,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from dwd.base.units import KIB, MIB
 from tests.integration.harness import until
 from tests.power_loss.ledger import Content, Ledger
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 BUCKET = "ageing"
 SLOT_BYTES = (100, 2 * KIB, 12 * KIB, 40 * KIB, 300 * KIB, 1100 * KIB, 2 * MIB, 8 * KIB) * 29 + (5 * MIB,) * 8

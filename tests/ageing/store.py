@@ -20,7 +20,7 @@ from tests.ageing.disks import Disk, execute
 from tests.integration.clients import client_at
 from tests.integration.harness import Daemon, clock, until
 from tests.integration.install import Node
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 T = TypeVar("T")
 START_SECONDS = 180.0

@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.exchange.core.batches import Scattered, ScatteringCodec
 from tests.contract.wires import WIRES, Wire, bounded
-from tests.fakes.windows import fix_windows
+from tests.support.fakes.windows import fix_windows
 
 BIG = os.urandom(3_000_000)
 

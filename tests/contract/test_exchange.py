@@ -17,8 +17,8 @@ from dwd.net.rpc.exchange.core.client import ClientLimits
 from dwd.net.rpc.exchange.core.server import ServerLimits
 from tests.contract.exchanging import ANSWER, HOLD, NEVER, RAISE, Service, ask, asking, request, soon
 from tests.contract.wires import WIRES, bounded
-from tests.fakes.waiting import until
-from tests.fakes.windows import fix_windows
+from tests.support.fakes.waiting import until
+from tests.support.fakes.windows import fix_windows
 
 
 @pytest.fixture(params=list(WIRES))

@@ -7,7 +7,7 @@ import pytest
 from dwd.objects.ports import Objects
 from dwd.runtime.clock import SystemClock
 from tests.contract.objects_contract import ObjectsContract
-from tests.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.memory_objects import MemoryObjects
 
 
 class TestMemoryObjects(ObjectsContract):

@@ -10,8 +10,8 @@ import pytest
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.ports import Objects
 from tests.contract.objects_contract import ObjectsContract
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 
 class TestObjectService(ObjectsContract):

@@ -15,8 +15,8 @@ from dwd.objects.s3client.server import Server
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.runtime.clock import SystemClock, SystemRng
 from tests.contract.remote_bucket_contract import RemoteBucketContract
-from tests.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
-from tests.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.support.fakes.memory_objects import MemoryObjects
 
 
 class TestHttpBucket(RemoteBucketContract):

@@ -15,11 +15,11 @@ from dwd.features.backup.repository.targets import directory
 from dwd.features.backup.repository.targets.locations import open_target
 from dwd.meta.core.control.commands import CreateUser
 from dwd.runtime.clock import SystemClock
-from tests.fakes.backup_data import IDENTITY, back_up, contents, new_writer, version
-from tests.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
-from tests.fakes.lying_target import LyingTarget
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.backup_data import IDENTITY, back_up, contents, new_writer, version
+from tests.support.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.support.fakes.lying_target import LyingTarget
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 
 @asynccontextmanager

@@ -21,7 +21,7 @@ from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
-from tests.fakes.carriers import FaultyEnd, MemoryWire, Serve
+from tests.support.fakes.carriers import FaultyEnd, MemoryWire, Serve
 
 CLUSTER = ClusterId("c1" * 16)
 HERE, THERE = NodeId(1), NodeId(2)

@@ -28,7 +28,7 @@ from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.public import PublicAccessBlock, is_public_policy
 from dwd.objects.access.values import read_date
-from tests.raft_harness.scenario import parse, write
+from tests.support.raft.scenario import parse, write
 
 FILES = sorted((Path(__file__).parent / "testdata" / "access").glob("*.txt"))
 VERSION = "2012-10-17"

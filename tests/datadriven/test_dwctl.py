@@ -3,7 +3,7 @@
     pytest tests/datadriven/test_dwctl.py --rewrite
 
 writes them anew: read the difference before you commit it. A new verb is run as its examples say. If the samples cannot
-answer those, give it a line in tests/cli/lines.py.
+answer those, give it a line in tests/support/cli/lines.py.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from dwctl import tables
 from dwctl.cmdline import tree
 from dwd.base.help_pages import page_of
 from dwd.base.help_text import help_text
-from tests.cli import schemas
-from tests.cli.lines import Line, lines
-from tests.cli.samples import Waited
-from tests.cli.stage import has, play, root, staged
+from tests.support.cli import schemas
+from tests.support.cli.lines import Line, lines
+from tests.support.cli.samples import Waited
+from tests.support.cli.stage import has, play, root, staged
 
 GOLDEN = Path(__file__).parent / "testdata" / "dwctl"
 SOURCE = Path(dwctl.__file__).parent
@@ -64,8 +64,8 @@ def played(line: Line, columns: int) -> str:
     try:
         ran = play(line.words, line.node(), columns=columns)
     except Waited:
-        pytest.fail(f"`dwctl {line.text}` never ends on samples: see tests/cli/lines.py")
-    assert ran.out or not ran.code, f"`dwctl {line.text}` fails on samples: see tests/cli/lines.py\n{ran.err}"
+        pytest.fail(f"`dwctl {line.text}` never ends on samples: see tests/support/cli/lines.py")
+    assert ran.out or not ran.code, f"`dwctl {line.text}` fails on samples: see tests/support/cli/lines.py\n{ran.err}"
     return plain(ran.out)
 
 
@@ -101,7 +101,7 @@ def test_every_table_is_as_it_is_kept(rewrite: bool, monkeypatch: pytest.MonkeyP
     for columns, texts in kept.items():
         keep(GOLDEN / f"output-{columns}.txt", "\n".join(texts), rewrite=rewrite)
     unshown = sorted((set(table_makers()) - makers) ^ UNSHOWN)
-    assert not unshown, f"give the verbs that show these tables a line in tests/cli/lines.py: {unshown}"
+    assert not unshown, f"give the verbs that show these tables a line in tests/support/cli/lines.py: {unshown}"
 
 
 def test_every_document_is_as_its_published_schema_says(rewrite: bool) -> None:

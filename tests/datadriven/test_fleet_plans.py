@@ -27,7 +27,7 @@ from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, 
 from dwd.meta.core.membership import desired
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration, Member, MemberRole
-from tests.raft_harness.scenario import parse, write
+from tests.support.raft.scenario import parse, write
 from tests.unit.node.rows import node_row, topology
 
 FILES = sorted((Path(__file__).parent / "testdata" / "fleet").glob("*.txt"))

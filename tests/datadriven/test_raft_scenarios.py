@@ -1,4 +1,4 @@
-"""Runs testdata/raft/*.txt; the commands are described in `tests.raft_harness.scenario`."""
+"""Runs testdata/raft/*.txt; the commands are described in `tests.support.raft.scenario`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.raft_harness.scenario import Scenario, parse, write
+from tests.support.raft.scenario import Scenario, parse, write
 
 FILES = sorted((Path(__file__).parent / "testdata" / "raft").glob("*.txt"))
 

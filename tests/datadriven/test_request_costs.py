@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from dwd.base.units import KIB, MIB
-from tests.fakes.counted_cluster import CountedCluster
-from tests.fakes.virtual_time import SeededRng, run_virtually
+from tests.support.fakes.counted_cluster import CountedCluster
+from tests.support.fakes.virtual_time import SeededRng, run_virtually
 
 BOUNDS = Path(__file__).parent / "testdata" / "costs" / "requests.txt"
 SIZES = {"4KiB": 4 * KIB, "64KiB": 64 * KIB, "1MiB": MIB}

@@ -22,7 +22,7 @@ from lxml import etree
 
 from tests.history.record import NOTHING, History, Operation, Outcome, Verb
 from tests.history.world import CLOCK
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 BUCKET = "history"
 KEYS_PER_GENERATION = 8

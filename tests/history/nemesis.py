@@ -16,8 +16,8 @@ from typing import Any
 from tests.history.clients import BUCKET
 from tests.history.record import Fault, History, is_acknowledged
 from tests.history.world import CLOCK, World
-from tests.raft_harness.seeded import SeededRng
-from tests.testing_daemon import has_shard_processes, signal_shard_processes
+from tests.support.raft.seeded import SeededRng
+from tests.support.testing_daemon import has_shard_processes, signal_shard_processes
 
 CALM_SECONDS = (0.3, 2.5)
 """Between two faults of a track, counted from when the cluster did something again."""

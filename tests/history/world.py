@@ -26,7 +26,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.undo_log import drop_unsynced
 from tests.history.disks import SmallDisks
 from tests.integration.harness import Ran, run
-from tests.testing_daemon import faulty_daemon
+from tests.support.testing_daemon import faulty_daemon
 
 CLOCK = SystemClock()
 COMPACT_OFTEN = "\n[raft]\nsnapshot_entries = 400\ntrailing_entries = 100\n"

@@ -13,7 +13,7 @@ from dwctl.dev import cluster as dev
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from tests.integration.harness import Cluster
-from tests.testing_daemon import faulty_daemon
+from tests.support.testing_daemon import faulty_daemon
 
 
 class Faulty(Cluster):

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from dwd.runtime.clock import SystemClock
-from tests.fakes.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_database
 from tests.integration.harness import Cluster, until
+from tests.support.fakes.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_database
 
 pytestmark = pytest.mark.integration
 FLAW = osv("GHSA-1", "aiohttp", vector=CRITICAL, aliases=["CVE-2099-1"])

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.mail_server import MailServer
-from tests.fakes.vendors import Discord, Hook, OpsGenie, PagerDuty, Slack, Teams
 from tests.integration.harness import Cluster, until
 from tests.s3.certificate import self_signed
+from tests.support.fakes.mail_server import MailServer
+from tests.support.fakes.vendors import Discord, Hook, OpsGenie, PagerDuty, Slack, Teams
 
 
 def outcomes(cluster: Cluster, *words: str) -> dict[str, str]:

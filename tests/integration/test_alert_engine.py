@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.vendors import Incident, PagerDuty, Slack, Vendor
 from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, until
+from tests.support.fakes.vendors import Incident, PagerDuty, Slack, Vendor
 
 RULE = "DescriptorsRunningOut"
 """With a threshold of 0 it holds on every node."""

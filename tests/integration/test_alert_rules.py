@@ -25,7 +25,6 @@ from botocore.exceptions import BotoCoreError, ClientError
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwd.runtime.processes import lock_holder
-from tests.fakes.proofs import proves
 from tests.integration.alert_watch import AlertWatch
 from tests.integration.clients import client_at
 from tests.integration.faulty import Faulty
@@ -33,7 +32,8 @@ from tests.integration.federation import Federation, federation
 from tests.integration.harness import Cluster, clock, flip, running, until
 from tests.integration.test_disks import used_bytes
 from tests.integration.test_state_hash import flip_row, scan
-from tests.testing_daemon import faulty_daemon
+from tests.support.fakes.proofs import proves
+from tests.support.testing_daemon import faulty_daemon
 
 pytestmark = pytest.mark.campaign
 

@@ -16,9 +16,9 @@ from botocore.exceptions import ClientError
 from dwd.api.console.formats import url
 from dwd.base.formats.audit.verifier import verify
 from tests.console.visitor import Visitor
-from tests.fakes.timestamp_authority import timestamp_authority
 from tests.integration.clients import Anywhere, bucket, client_at
 from tests.integration.harness import Cluster, until
+from tests.support.fakes.timestamp_authority import timestamp_authority
 
 
 def audit(cluster: Cluster, *words: str | Path) -> Any:

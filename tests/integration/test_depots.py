@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 from tests.integration.clients import Anywhere, content
 from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 SIZE = 5_000_000
 

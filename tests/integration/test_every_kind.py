@@ -19,8 +19,8 @@ from dwd.api.admin.kinds.declaration import list_kinds
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.features.backup.repository.identities import Identity, new_identity
 from dwd.features.drills.canaries import BUCKET
-from tests.fakes.iam import oidc_provider
 from tests.integration.harness import Cluster, Ran
+from tests.support.fakes.iam import oidc_provider
 
 EXAMPLE = Path(__file__).with_name("every_kind.yaml")
 SECRET = "0123456789abcdef" * 2

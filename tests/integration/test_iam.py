@@ -13,10 +13,10 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.fakes.iam import Provider, policy
 from tests.integration.clients import client_at
 from tests.integration.harness import until
 from tests.integration.install import Node
+from tests.support.fakes.iam import Provider, policy
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 ROLE = "arn:aws:iam::000000000000:role/etl"

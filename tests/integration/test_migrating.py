@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from dwctl import manual
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 from tests.integration.clients import Anywhere
 from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 PAGE = manual.markdown(manual.link_of("how-to/import"))
 BLOCK = re.compile(r"```sh\n(.*?)```", re.DOTALL)

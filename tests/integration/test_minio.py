@@ -20,11 +20,11 @@ from botocore.exceptions import ClientError, ConnectionClosedError
 from dwctl.dev.layout import free_ports
 from dwd.base.units import MIB
 from perf.peers.minio import SingleMinIO
-from tests.fakes.iam import policy
-from tests.fakes.meta_nodes import CLOCK
 from tests.integration.clients import client_at
 from tests.integration.harness import Ran, until
 from tests.integration.install import Node
+from tests.support.fakes.iam import policy
+from tests.support.fakes.meta_nodes import CLOCK
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 SOON = datetime.fromtimestamp(CLOCK.unix_ms() // 1_000, UTC) + timedelta(days=2)

@@ -27,8 +27,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from perf.peers.minio import SingleMinIO
-from tests.fakes.minio_export import IAM, archive
 from tests.integration.install import Node
+from tests.support.fakes.minio_export import IAM, archive
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 SEEDS = [int(seed) for seed in os.environ.get("MATRIX_SEEDS", "1,2,3").split(",")]

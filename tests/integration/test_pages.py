@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.mail_server import MailServer
-from tests.fakes.vendors import Hook, OpsGenie, PagerDuty, Slack
 from tests.integration.harness import until
 from tests.integration.reader import Machines, Reader
+from tests.support.fakes.mail_server import MailServer
+from tests.support.fakes.vendors import Hook, OpsGenie, PagerDuty, Slack
 
 pytestmark = pytest.mark.campaign
 PICTURES = "mkdir -p pictures/a && for n in 1 2 3 4; do head -c 300000 /dev/urandom > pictures/a/$n.jpg; done"

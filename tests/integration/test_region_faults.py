@@ -16,7 +16,7 @@ from dwd.net.pki import identity
 from tests.integration.clients import Load, content
 from tests.integration.federation import Federation, federation
 from tests.integration.harness import clock, dwd, until
-from tests.testing_daemon import faulty_daemon
+from tests.support.testing_daemon import faulty_daemon
 
 pytestmark = pytest.mark.campaign
 MIB = 1024 * 1024

@@ -12,10 +12,10 @@ import pytest
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import offer_tls
-from tests.fakes.lying_files import parquet
 from tests.integration.clients import client_at
 from tests.integration.harness import Cluster, until
 from tests.integration.sql_doors import Door, Footprint, Grpc, Postgres, Refused, Rest, ask, outcome, state_of
+from tests.support.fakes.lying_files import parquet
 
 pytestmark = pytest.mark.campaign
 MakeCluster = Callable[..., Cluster]

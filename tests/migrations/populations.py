@@ -13,9 +13,9 @@ from dwd.meta.core.audit.commands import AppendActs
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject
-from tests.fakes.audit_nodes import act
-from tests.fakes.meta_group import block
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.audit_nodes import act
+from tests.support.fakes.meta_group import block
+from tests.support.fakes.virtual_time import SeededRng
 
 A = TypeVar("A")
 

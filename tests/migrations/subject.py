@@ -19,7 +19,7 @@ from dwd.meta.core.versions import Versions
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.state_hash import LOCAL_TABLES
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.meta_group import CLUSTER, Group, content_hash
+from tests.support.fakes.meta_group import CLUSTER, Group, content_hash
 
 BATCH_ROWS = 12
 

@@ -23,11 +23,11 @@ from dwd.meta.core.migrations.steps import Stepper
 from dwd.meta.core.versions import NEWEST, Versions
 from dwd.meta.store.databases import folder_of
 from dwd.testing.full_vfs import FullVfs
-from tests.fakes.meta_group import SHARD
 from tests.golden.nodes import RELEASES, unpack
 from tests.migrations.populations import traffic
 from tests.migrations.samples import SAMPLES, binary
 from tests.migrations.subject import BATCH_ROWS, Subject
+from tests.support.fakes.meta_group import SHARD
 
 RELEASED = {
     1: "d6b0d95505c59fd553d52a8511370a138d0be9cc7f847f66a29c5d209b0f1cc4",

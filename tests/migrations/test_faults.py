@@ -29,10 +29,10 @@ from dwd.meta.store.machine import WALKING_MS
 from dwd.meta.store.meter import Meter
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.meta_group import CLUSTER, SHARD
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, OBJECT_KEY, POISON_BYTES, POISONED, SIZES, binary
 from tests.migrations.subject import Subject
+from tests.support.fakes.meta_group import CLUSTER, SHARD
 
 OBJECTS = 50
 BOTH = binary(SIZES, CAPITALS)

@@ -23,8 +23,8 @@ from tests.integration.harness import until
 from tests.power_loss.clients import BUCKET, Writers, check, clients
 from tests.power_loss.ledger import Ledger
 from tests.power_loss.machine import CLOCK, Loss, PowerCluster
-from tests.raft_harness.seeded import SeededRng
-from tests.testing_daemon import find_shard_processes, has_shard_processes, signal_shard_processes
+from tests.support.raft.seeded import SeededRng
+from tests.support.testing_daemon import find_shard_processes, has_shard_processes, signal_shard_processes
 
 BEGIN_SECONDS = 30.0
 WRITE_SECONDS = (0.3, 3.0)

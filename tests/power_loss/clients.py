@@ -14,7 +14,7 @@ from botocore.config import Config
 
 from tests.power_loss.ledger import Content, Ledger
 from tests.power_loss.machine import CLOCK, Loss
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 BUCKET = "power"
 WRITERS = 4

@@ -24,7 +24,7 @@ from dwd.runtime.journal.recovery import Recovery
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import drop_unsynced
 from tests.integration import forked
-from tests.testing_daemon import faulty_daemon
+from tests.support.testing_daemon import faulty_daemon
 
 CLOCK = SystemClock()
 DWCTL_SECONDS = 300.0

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 from tests.s3.clients import program, run
 from tests.s3.conftest import client
 from tests.s3.trees import same_trees
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 MIB = 1024 * 1024
 

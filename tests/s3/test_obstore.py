@@ -9,8 +9,8 @@ import obstore
 import pytest
 from obstore.store import S3Store
 
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 from tests.s3.conftest import client
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 MIB = 1024 * 1024
 

@@ -21,7 +21,7 @@ from dwd.runtime.files import File
 from dwd.testing.inodes import Resize, Write, apply_content, sectors
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RecordingVfs
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 DATABASES = (DATABASE, MIRROR)
 NOTHING, ALL, PREFIX = range(3)

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
-from tests.fakes.virtual_time import SeededRng
 from tests.sim import operator
 from tests.sim.network import Weather
+from tests.support.fakes.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.process import SimNode

@@ -18,7 +18,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.meta.core.query import Query
 from dwd.meta.local import LocalGroups
 from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
-from tests.fakes.virtual_time import Life, SeededRng, VirtualLoop
+from tests.support.fakes.virtual_time import Life, SeededRng, VirtualLoop
 
 A = TypeVar("A")
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, JointChange, Member, MemberRole
-from tests.fakes.meta_group import SHARD
 from tests.sim.plan import VOTERS
+from tests.support.fakes.meta_group import SHARD
 
 if TYPE_CHECKING:
-    from tests.fakes.virtual_time import SeededRng
     from tests.sim.network import Endpoint
     from tests.sim.process import SimNode
     from tests.sim.world import World
+    from tests.support.fakes.virtual_time import SeededRng
 
 CHANGE_SECONDS = 5.0
 VOTERS_MIN = 3

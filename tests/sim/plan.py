@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from dwd.base.units import KIB
 from dwd.raft.log.store import RaftLogOptions
 from dwd.raft.options import HostOptions
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 NODES = 5
 VOTERS = 5

@@ -23,12 +23,12 @@ from dwd.raft.host.host import Host
 from dwd.raft.log.store import RaftLog
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes.meta_group import CLUSTER
-from tests.fakes.virtual_time import EPOCH_MS, LIFE, Life, SeededRng
 from tests.sim.disk import PowerLost, SimDisk
 from tests.sim.network import GRID_SECONDS, Endpoint, SimPeers, SimTransport
 from tests.sim.watching import WatchedLog, WatchedMachine
 from tests.sim.work import SimLanes, SimMailboxes
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.virtual_time import EPOCH_MS, LIFE, Life, SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.world import World

@@ -134,7 +134,7 @@ def _stamp(_logger: object, _name: str, event: dict[str, object]) -> dict[str, o
     """The simulated time, and whose line it is."""
     import asyncio
 
-    from tests.fakes.virtual_time import LIFE
+    from tests.support.fakes.virtual_time import LIFE
 
     life = LIFE.get()
     loop = asyncio.get_event_loop_policy().get_event_loop()

@@ -11,9 +11,9 @@ from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
 from dwd.raft.core.types import MemberRole
 from dwd.raft.host.applier import GATHER_ENTRIES
-from tests.fakes.meta_group import content_hash
 from tests.sim import operator
 from tests.sim.clients import Client
+from tests.support.fakes.meta_group import content_hash
 
 if TYPE_CHECKING:
     from tests.sim.process import SimNode

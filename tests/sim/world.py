@@ -27,9 +27,6 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, ReplicaId
 from dwd.meta.core.control.commands import InitialiseCluster
 from dwd.meta.core.control.rows import ShardRange
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from tests.fakes.meta_group import CLUSTER, SHARD
-from tests.fakes.meta_nodes import add_node
-from tests.fakes.virtual_time import LIFE, SeededRng, VirtualLoop, bury
 from tests.linearizability.checker import check
 from tests.linearizability.events import Event
 from tests.sim import settle
@@ -49,6 +46,9 @@ from tests.sim.network import Network
 from tests.sim.plan import VOTERS, Plan
 from tests.sim.process import SimNode
 from tests.sim.watching import Violation, Watch, small_frames, watched_cores
+from tests.support.fakes.meta_group import CLUSTER, SHARD
+from tests.support.fakes.meta_nodes import add_node
+from tests.support.fakes.virtual_time import LIFE, SeededRng, VirtualLoop, bury
 
 START_SECONDS = 60.0
 STEP_SECONDS = 0.05

@@ -18,7 +18,7 @@ from perf.blocks import bench_coding, bench_nodes
 from perf.gate import __main__ as gate
 from perf.gate import machine
 from perf.gate.verdict import compared
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.virtual_time import run_virtually
 
 Gate = Callable[..., int]
 SLOWER_CODING = """

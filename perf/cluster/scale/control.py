@@ -23,8 +23,8 @@ from dwd.raft.options import HostOptions
 from dwd.raft.rpc.encode import Encoder
 from perf.cluster.scale.fleet import Fleet
 from perf.cluster.scale.table import Figures, How, Row, timed
-from tests.fakes.meta_group import Group
-from tests.raft_harness.many import Many
+from tests.support.fakes.meta_group import Group
+from tests.support.raft.many import Many
 
 OPTIONS = HostOptions().node_options(CONTROL_GROUP)
 TICKS_A_SECOND = 1_000 // OPTIONS.tick_ms

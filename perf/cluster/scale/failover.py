@@ -20,11 +20,11 @@ from dwd.raft.host.host import Host
 from dwd.raft.options import HostOptions
 from perf.cluster.scale.fleet import Fleet, spread
 from perf.cluster.scale.table import Figures, How, Row
-from tests.fakes.dict_machine import DictDisk, DictMachine
-from tests.fakes.memory_log import MemoryLogStore
-from tests.fakes.virtual_time import LIFE, Life, SeededRng, VirtualClock, VirtualLoop, run_mortally
 from tests.sim.network import Endpoint, Network, SimTransport
 from tests.sim.work import SimLanes
+from tests.support.fakes.dict_machine import DictDisk, DictMachine
+from tests.support.fakes.memory_log import MemoryLogStore
+from tests.support.fakes.virtual_time import LIFE, Life, SeededRng, VirtualClock, VirtualLoop, run_mortally
 
 GROUPS = 10_000
 DYING = NodeId(1)

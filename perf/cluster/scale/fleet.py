@@ -16,8 +16,8 @@ from dwd.meta.core.membership import voters_wanted
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from tests.fakes.meta_group import CLUSTER, Group
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.meta_group import CLUSTER, Group
+from tests.support.fakes.virtual_time import SeededRng
 
 ZONES = 5
 SHARDS_A_NODE = 10

@@ -17,7 +17,7 @@ from perf.cluster.scale.fleet import Fleet, opened
 from perf.cluster.scale.table import Figures, How, Row, timed
 from perf.harness.shard_data import fill, key_of
 from perf.meta.bench_large_bucket import OBJECT_BYTES_MAX
-from tests.fakes.meta_group import EPOCH_MS, SHARD, Group, block
+from tests.support.fakes.meta_group import EPOCH_MS, SHARD, Group, block
 
 OBJECTS_A_NODE = 1_000
 BUCKET = "data"

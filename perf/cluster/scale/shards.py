@@ -24,8 +24,8 @@ from dwd.meta.core.leaderships import Leading, LedGroup, plan_moves
 from dwd.meta.workers.leaderships import MOVES_AT_ONCE
 from perf.cluster.scale.fleet import Fleet, zone_of
 from perf.cluster.scale.table import Figures, How, Row, timed
-from tests.fakes.meta_group import EPOCH_MS
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.meta_group import EPOCH_MS
+from tests.support.fakes.virtual_time import SeededRng
 
 OBJECTS = 1_000_000
 READS_MAX = 200

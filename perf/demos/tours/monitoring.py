@@ -23,7 +23,7 @@ from perf.demos.tours.clients import CALM_RATE, Visitors, write_files
 from perf.demos.tours.record import OUT_HELP, TOURS, Record
 from perf.harness.cluster import Cluster, dwctl
 from tests.console.chromium import Window, chromium, picture, wait_live
-from tests.fakes.vendors import Incident, PagerDuty
+from tests.support.fakes.vendors import Incident, PagerDuty
 
 PAGE = TOURS / "monitoring.md"
 OBJECTS = 3_000

@@ -46,9 +46,9 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
-from tests.fakes.meta_group import Group
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
+from tests.support.fakes.meta_group import Group
 
 GROUP = GroupId(1)
 KEYS = ("a", "b", "c")

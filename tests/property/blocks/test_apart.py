@@ -25,8 +25,8 @@ from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.blocks.reader import locations
 from dwd.blocks.store import ErasureBlockStore
 from dwd.runtime.clock import SystemClock
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
-from tests.sampling import examples
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
+from tests.support.sampling import examples
 
 OWNER = Owner(bucket="b", key="k")
 PROFILES = ("none", "replica-2", "replica-3", "replica-5", "rs-2-1", "rs-2-2", "rs-3-2", "rs-4-2", "rs-6-3", "rs-2-4")

@@ -26,7 +26,7 @@ from dwd.blocks.placement.core.layout import (
 from dwd.blocks.placement.core.movement import Load, Movement
 from dwd.blocks.placement.core.placement import partitions_for, plan_layout
 from dwd.blocks.placement.core.profiles import parse_profile
-from tests.sampling import examples
+from tests.support.sampling import examples
 
 EPOCH = LayoutEpoch(1)
 GOLDEN = Path(__file__).parent / "golden"

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from dwd.meta.core.apply import RegisterSession
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, Drain, PutObject, SealBucket, UnsealBucket
 from dwd.meta.core.shard.queries import GetUsage, ListObjects
-from tests.fakes.meta_group import Group, block, content_hash
-from tests.sampling import examples
+from tests.support.fakes.meta_group import Group, block, content_hash
+from tests.support.sampling import examples
 
 KEYS = st.sampled_from(["a", "b", "c/d"])
 BUCKETS = st.sampled_from(["x", "y"])

@@ -38,7 +38,7 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import GetBlocks, ListVersions
 from dwd.meta.core.versions import NEWEST, OLDEST
-from tests.fakes.meta_group import Group, block, content_hash
+from tests.support.fakes.meta_group import Group, block, content_hash
 
 KEYS = ("a", "p/1", "p/2", "p/é", "z")
 ROOMY = 1 << 40

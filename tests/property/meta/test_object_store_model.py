@@ -39,8 +39,8 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import BlockPage, GcPage, GetCounts, GetHoldings, GetObject, GetUsage, ListObjects
 from dwd.meta.core.versions import NEWEST, UPGRADES
-from tests.fakes.meta_group import Group, block
-from tests.sampling import examples
+from tests.support.fakes.meta_group import Group, block
+from tests.support.sampling import examples
 
 FAR = Stamp(1 << 62)
 HOLDINGS_FROM = next(version for version, upgrade in UPGRADES.items() if upgrade is holdings.upgrade)

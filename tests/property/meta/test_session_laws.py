@@ -16,8 +16,8 @@ from dwd.meta.core.apply import RegisterSession
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CreateUpload
 from dwd.meta.core.shard.queries import GetUsage
-from tests.fakes.meta_group import Group, content_hash
-from tests.sampling import examples
+from tests.support.fakes.meta_group import Group, content_hash
+from tests.support.sampling import examples
 
 SENT = st.tuples(st.sampled_from([7, 8]), st.integers(0, 5), st.integers(0, 3), st.sampled_from(["", "move", "reopen"]))
 """Session, sequence, how far below it the lowest unacknowledged one is, and what happens to the replica first."""

@@ -20,9 +20,9 @@ from dwd.meta.core.apply import Checkpoint, RegisterSession
 from dwd.meta.core.shard.commands import AckGc, TrimTombstones
 from dwd.meta.store.row_hash import MODULUS, rows_hash
 from dwd.meta.store.state_hash import LOCAL_TABLES
-from tests.fakes.meta_group import EPOCH_MS, Group
 from tests.property.meta.test_apply_laws import commands
-from tests.sampling import examples
+from tests.support.fakes.meta_group import EPOCH_MS, Group
+from tests.support.sampling import examples
 
 VALUES = st.one_of(
     st.none(), st.integers(-(1 << 63), (1 << 63) - 1), st.text(st.characters(exclude_categories=["Cs"])), st.binary()

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.raft_harness.simulation import SMALL, Hostility, Simulation, machine_digests
-from tests.sampling import seeds
+from tests.support.raft.simulation import SMALL, Hostility, Simulation, machine_digests
+from tests.support.sampling import seeds
 
 KINDS = {
     "calm network, crashes": Hostility(drop=0, duplicate=0, partition=0, change=0, crash=0.02, torn=0),

@@ -23,10 +23,10 @@ from urllib.parse import urlsplit
 
 import boto3
 
-from tests.fakes.iam import Provider
 from tests.integration.harness import Cluster
 from tests.s3.conformance.iam_client import PROVIDER
 from tests.s3.conformance.scorecard import Result, scorecard
+from tests.support.fakes.iam import Provider
 
 ROOT = Path(__file__).resolve().parents[3]
 SUITE, STS_SUITE = "s3tests/functional/test_s3.py", "s3tests/functional/test_sts.py"

@@ -23,15 +23,15 @@ from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.commands import CreateNamedKey, CreateUser, SetSetting
 from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.settings import CLASSIC_BUCKETS
-from tests.fakes.gateway import gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode, object_node
-from tests.fakes.regions import federation
-from tests.fakes.tier_node import DEPOT
 from tests.s3.conftest import client
 from tests.s3.members import digests, listings, objects, settings, unsupported
 from tests.s3.members.model import IGNORED, OBEYED, REFUSED, Probes, input_of, leaves, offered
 from tests.s3.members.trial import BODY, Trial
+from tests.support.fakes.gateway import gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.regions import federation
+from tests.support.fakes.tier_node import DEPOT
 
 PROBES = Probes(unsupported.PROBES | settings.PROBES | listings.PROBES | digests.PROBES | objects.PROBES)
 MEMBERS = {operation: list(leaves(input_of(operation))) for operation in offered()}

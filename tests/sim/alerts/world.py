@@ -15,8 +15,8 @@ from functools import partial
 from dwd.base.errors import DwError
 from dwd.features.alerting.channels.core.notification import Action, Delivered, Outcome, Retry
 from dwd.features.alerting.engine.core import states
-from tests.fakes.alert_cluster import CHAT, NODE, PAGER, TEST_RULES, AlertCluster, AlertNode
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.alert_cluster import CHAT, NODE, PAGER, TEST_RULES, AlertCluster, AlertNode
+from tests.support.fakes.virtual_time import run_mortally
 
 PATIENCE_SECONDS = 900
 STILL_SECONDS = 45

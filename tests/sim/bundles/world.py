@@ -31,14 +31,14 @@ from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.service import ObjectService
 from dwd.objects.values import NO_CONDITION, CopySource, ObjectHeaders, Precondition
 from dwd.runtime.tasks import Tasks
-from tests.fakes.regions import USER
-from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions import reshaping
 from tests.sim.regions.clients import pick
 from tests.sim.regions.links import Wan
 from tests.sim.regions.report import Report
 from tests.sim.regions.site import INLINE_BYTES, Site
 from tests.sim.regions.world import MEMORY, NumberedTask, all_regions
+from tests.support.fakes.regions import USER
+from tests.support.fakes.virtual_time import SeededRng, run_mortally
 
 BUCKET, KEYS, CUTS = "bkt", "abcdefghijklmnop", (b"", b"bkt\0m")
 BYTES_MAX = 2_000

@@ -13,10 +13,10 @@ from dwd.base.crdt import merkle
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard.replication import entries
 from dwd.objects.core.names import version_name
-from tests.fakes.regions import USER
 from tests.sim.regions.clients import COMMON_TAG
 from tests.sim.regions.history import History, Versions, records_of, versions_of
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import USER
 
 Findings = Iterator[tuple[str, str]]
 

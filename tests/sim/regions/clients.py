@@ -17,11 +17,11 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.core.names import version_name
 from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.regions.conflicts.inbox import id_of
-from tests.fakes.regions import USER
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.history import History, versions_of
 from tests.sim.regions.site import BLOCK_BYTES, INLINE_BYTES, Site
+from tests.support.fakes.regions import USER
+from tests.support.fakes.virtual_time import SeededRng
 
 T = TypeVar("T")
 

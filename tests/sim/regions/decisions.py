@@ -9,8 +9,8 @@ from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage
 from dwd.regions.conflicts import inbox
 from dwd.regions.conflicts.resolution import OpenConflict
 from dwd.regions.conflicts.strategies import plan_for
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.site import BLOCK_BYTES, Site
+from tests.support.fakes.virtual_time import SeededRng
 
 
 async def open_cases(site: Site, only: str = "") -> list[OpenConflict]:

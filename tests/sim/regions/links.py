@@ -15,8 +15,8 @@ from dwd.meta.codec import answer_of, decode_value, encode_value
 from dwd.regions.membership.admission import admitted
 from dwd.regions.membership.ports import A, Ask, R
 from dwd.regions.replication.messages import Offer, OfferPiece
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.report import Report
+from tests.support.fakes.virtual_time import SeededRng
 
 BROKEN_SECONDS = 2.0
 """A caller who has no answer by then finds its connection broken. Its request may still arrive."""

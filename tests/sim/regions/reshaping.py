@@ -19,9 +19,9 @@ from dwd.meta.core.control.commands import BeginResharding, EndResharding, Publi
 from dwd.meta.core.shard import extents
 from dwd.meta.core.shard.drain import iter_parts
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.regions.clients import pick
 from tests.sim.regions.site import NODE, Site
+from tests.support.fakes.virtual_time import SeededRng
 
 Findings = Iterator[tuple[str, str]]
 SHARDS_MAX = 4

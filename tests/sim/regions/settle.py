@@ -20,11 +20,11 @@ from dwd.objects.core.names import version_name
 from dwd.objects.documents import keep_document
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.send_queues import PARKED_MS
-from tests.fakes.regions import USER
 from tests.sim.regions.checkers import all_versions
 from tests.sim.regions.decisions import undecided
 from tests.sim.regions.nemesis import amend, leap
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import USER
 
 ROUNDS_MAX, ROUND_SECONDS = 60, 2.0
 _DOUBTED = "SELECT bucket, key, slot, region, changed FROM debts WHERE reason LIKE '%geo.maybe_deleted%'"

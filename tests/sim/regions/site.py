@@ -45,10 +45,10 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes.block_store import FakeBlockStore
-from tests.fakes.meta_nodes import add_node
-from tests.fakes.virtual_time import LIFE, Life, VirtualClock
 from tests.sim.regions.links import SimLinks, Wan
+from tests.support.fakes.block_store import FakeBlockStore
+from tests.support.fakes.meta_nodes import add_node
+from tests.support.fakes.virtual_time import LIFE, Life, VirtualClock
 
 NODE = NodeId(1)
 INLINE_BYTES, BLOCK_BYTES = 64, 256

@@ -21,8 +21,6 @@ from dwd.features.compliance.classification.core.changes import Selector
 from dwd.meta.core.control.protections.stored import ENDED
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from tests.fakes.regions import USER
-from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions.clients import Clients, pick
 from tests.sim.regions.history import History
 from tests.sim.regions.links import LATE_SECONDS_MAX, Wan
@@ -31,6 +29,8 @@ from tests.sim.regions.report import Report
 from tests.sim.regions.settle import settle
 from tests.sim.regions.site import Site
 from tests.sim.regions.world import SHARDS, NumberedTask, all_regions
+from tests.support.fakes.regions import USER
+from tests.support.fakes.virtual_time import SeededRng, run_mortally
 
 BUCKETS = ("one", "two")
 STEPS = 150

@@ -25,8 +25,6 @@ from dwd.objects.documents import keep_document
 from dwd.objects.notifications.webhook import HttpPoster
 from dwd.regions.replication.anti_entropy import AntiEntropy
 from dwd.runtime.worker import Progress
-from tests.fakes.regions import USER
-from tests.fakes.virtual_time import SeededRng, VirtualClock, run_mortally
 from tests.sim.regions import checkers, reshaping
 from tests.sim.regions.clients import KEYS, LOCKED, PLAIN, Clients, pick
 from tests.sim.regions.decisions import merge_hook, open_cases
@@ -37,6 +35,8 @@ from tests.sim.regions.old_disks import OldDisks
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage, settle
 from tests.sim.regions.site import BLOCK_BYTES, Site
+from tests.support.fakes.regions import USER
+from tests.support.fakes.virtual_time import SeededRng, VirtualClock, run_mortally
 
 SECONDS = 20.0
 SHARDS = {"eu": (b"",), "us": (b"", b"plain\0c"), "ap": (b"",), "witness": (b"",)}

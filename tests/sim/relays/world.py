@@ -24,12 +24,12 @@ from dwd.raft.core.state import State
 from dwd.raft.core.types import Role
 from dwd.raft.host.host import Host
 from dwd.raft.transport import Parcel
-from tests.fakes.virtual_time import VirtualLoop
 from tests.sim import settle
 from tests.sim.plan import Plan, plan_of
 from tests.sim.process import SimNode
 from tests.sim.watching import Checker, Watch
 from tests.sim.world import World
+from tests.support.fakes.virtual_time import VirtualLoop
 
 NODES = 12
 FAN_OUT = 2

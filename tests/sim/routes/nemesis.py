@@ -8,9 +8,9 @@ from itertools import combinations, pairwise, permutations
 from typing import TYPE_CHECKING
 
 from dwd.base.ids import NodeId
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.nemesis import Nemesis
 from tests.sim.routes.network import Link
+from tests.support.fakes.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.routes.world import RouteWorld

@@ -27,9 +27,9 @@ from dwd.raft.core.messages import Append
 from dwd.raft.rpc.silence import SilenceDetector
 from dwd.raft.transport import Parcel
 from dwd.runtime.pulse import get_pulse
-from tests.fakes.meta_group import CLUSTER
-from tests.fakes.virtual_time import VirtualClock
 from tests.sim.network import Endpoint, Network, unanswered
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.virtual_time import VirtualClock
 
 A = TypeVar("A")
 Link = tuple[NodeId, NodeId]

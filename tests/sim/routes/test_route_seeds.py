@@ -11,11 +11,11 @@ import pytest
 
 from dwd.base.ids import NodeId
 from dwd.net.rpc.routes.table import DIRECT, Route
-from tests.fakes.virtual_time import Life, SeededRng, run_mortally
 from tests.sim.network import Endpoint
 from tests.sim.routes.network import Link, RoutedNetwork, SimRoutes
 from tests.sim.routes.world import RouteWorld, route_plan
 from tests.sim.world import run
+from tests.support.fakes.virtual_time import Life, SeededRng, run_mortally
 
 A, B, C, D, E = NODES = tuple(map(NodeId, range(1, 6)))
 

@@ -15,7 +15,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.fakes.virtual_time import SeededRng, VirtualLoop
 from tests.linearizability.events import Op
 from tests.sim.clients import Client
 from tests.sim.plan import Plan, plan_of
@@ -23,6 +22,7 @@ from tests.sim.process import SimNode
 from tests.sim.routes.nemesis import SHAPES, LinkNemesis
 from tests.sim.routes.network import RoutedNetwork, SimRoutes
 from tests.sim.world import World
+from tests.support.fakes.virtual_time import SeededRng, VirtualLoop
 
 PAUSE_SECONDS = 0.25
 AIM_SECONDS, AIMED_AT = 3.0, ("one_link", "one_way", "ring", "narrow")

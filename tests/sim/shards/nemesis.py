@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.core.control.job_rows import JobWish
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.nemesis import Nemesis
 from tests.sim.shards.chronicle import Job, Moment
 from tests.sim.shards.node import JOBS, ShardNode
+from tests.support.fakes.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.shards.world import ShardWorld

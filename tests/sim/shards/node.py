@@ -32,11 +32,11 @@ from dwd.raft.host.host import Host
 from dwd.raft.transport import Parcel
 from dwd.runtime.worker import Progress, Worker
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes.meta_group import CLUSTER, content_hash
 from tests.sim.network import Endpoint, SimPeers, SimTransport
 from tests.sim.process import SimNode
 from tests.sim.settle import database_of
 from tests.sim.shards.ledger import Follower
+from tests.support.fakes.meta_group import CLUSTER, content_hash
 
 if TYPE_CHECKING:
     from tests.sim.shards.world import ShardWorld

@@ -8,8 +8,8 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from dwd.cluster.sharding.resharder import STRAGGLERS_SECONDS
-from tests.fakes.virtual_time import SeededRng
 from tests.sim.plan import Plan, plan_of
+from tests.support.fakes.virtual_time import SeededRng
 
 if TYPE_CHECKING:
     from tests.sim.shards.world import ShardWorld

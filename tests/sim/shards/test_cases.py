@@ -17,12 +17,12 @@ from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.store.databases import folder_of
 from dwd.meta.store.generations import CURRENT
 from dwd.raft.core.types import MemberRole
-from tests.fakes.meta_group import SHARD
 from tests.sim.clients import BUCKET
 from tests.sim.shards.chronicle import Job, Moment
 from tests.sim.shards.plan import Layout
 from tests.sim.shards.scripts import CUT, at, at_rest, merge, over, play, split
 from tests.sim.shards.world import ShardWorld
+from tests.support.fakes.meta_group import SHARD
 
 N1, N2, N3, N4, N5, N6 = map(NodeId, range(1, 7))
 campaign = pytest.mark.campaign

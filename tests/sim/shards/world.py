@@ -31,8 +31,6 @@ from dwd.meta.store.generations import MIRROR
 from dwd.raft.core.types import Configuration, MemberRole
 from dwd.raft.host.host import Host
 from dwd.raft.ports import StateHash, StateMachine
-from tests.fakes.meta_group import SHARD
-from tests.fakes.virtual_time import SeededRng, VirtualLoop
 from tests.sim import settle
 from tests.sim.clients import BUCKET
 from tests.sim.shards.checkers import Births, OnceInAllShards
@@ -43,6 +41,8 @@ from tests.sim.shards.node import ShardNode
 from tests.sim.shards.operators import Operators
 from tests.sim.shards.plan import Layout, ShardPlan
 from tests.sim.world import World
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.virtual_time import SeededRng, VirtualLoop
 
 PATIENCE_SECONDS = 90.0
 """Longer than a worker rests after many failures."""

@@ -13,11 +13,11 @@ from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NotFound,
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.checksums import composite_etag
 from dwd.objects.values import CompletedPart, CopySource, ListRequest, ObjectHeaders, Precondition
-from tests.fakes.regions import BUCKET, USER
-from tests.fakes.virtual_time import SeededRng
 from tests.history.record import NOTHING, History, Operation, Outcome, Verb
 from tests.sim.regions.clients import pick
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET, USER
+from tests.support.fakes.virtual_time import SeededRng
 
 KEYS = ("k/a", "k/b", "k/c")
 SIZES = (8, 8, 200, 600)

@@ -23,8 +23,6 @@ from dwd.base.replication import Replication
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.objects.core.chunker import Chunker
 from dwd.regions.strong.reconciler import DRAFT_MS_MAX, StrongReconciler
-from tests.fakes.regions import BUCKET, USER
-from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.history.record import History, Outcome, Verb
 from tests.history.verdict import judge
 from tests.sim.regions import checkers, reshaping
@@ -36,6 +34,8 @@ from tests.sim.regions.settle import collect_garbage
 from tests.sim.regions.site import BLOCK_BYTES, Site
 from tests.sim.regions.world import MEMORY, NumberedTask, all_regions
 from tests.sim.strong.clients import KEYS, Clients
+from tests.support.fakes.regions import BUCKET, USER
+from tests.support.fakes.virtual_time import SeededRng, run_mortally
 
 SECONDS = 30.0
 PATIENCE_SECONDS = 120.0

@@ -14,8 +14,8 @@ import pytest
 import dwd
 from dwd.base.errors import Unavailable
 from dwd.runtime import lazy
-from tests.fakes.features import FakeContext
-from tests.fakes.rest import rest
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.rest import rest
 
 
 async def test_probes_load_nothing_and_a_failed_load_is_repeated() -> None:

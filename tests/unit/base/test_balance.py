@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from dwd.base.balance import Balancer, Load, Strategy
-from tests.fakes.memory_blocks import SeededRng
+from tests.support.fakes.memory_blocks import SeededRng
 
 CHOICES = 6_000
 

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from dwd.base.redaction import redact_text
-from tests.fakes.secrets import planted_secrets
+from tests.support.fakes.secrets import planted_secrets
 
 PLANTED = planted_secrets()
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.sql_text import IDENTIFIER_CHARACTERS_MAX, identifier, placeholders
-from tests.sampling import examples
+from tests.support.sampling import examples
 
 NAMES = st.text(
     st.sampled_from("\"'`\\;-/*?$:[]. a\u00a0\u201c\uff02") | st.characters(codec="utf-8", min_codepoint=128),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.ids import DeviceId
 from dwd.blocks.core.breaker import FAILURES_MAX, OPEN_SECONDS, Breaker, BreakerState
 from dwd.blocks.latency import Latencies
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 NOW = 100.0
 

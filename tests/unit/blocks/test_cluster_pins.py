@@ -17,7 +17,7 @@ from dwd.cluster.sharding.resharding import Steps
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.node.blocks.pins import may_have_pins
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 NODE = NodeId(1)
 QUERY = PinQuery(blocks=(BlockId(b"b" * 16),))

@@ -17,7 +17,7 @@ from dwd.blocks.placement.core.choice import choose, validate
 from dwd.blocks.placement.core.domains import Domains, even_domains
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.reader import locations
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 
 OWNER = Owner(bucket="b", key="k")
 DATA = os.urandom(300_000)

@@ -11,7 +11,7 @@ from dwd.base.checksum import crc32c
 from dwd.base.policy import Policy
 from dwd.blocks.codec import encode
 from dwd.blocks.members import read_member
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="bkt", key="first")
 SIZE = 50_000

@@ -19,7 +19,7 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.reader import locations
 from dwd.blocks.store import encode_block
 from dwd.blocks.writer import Encoded
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
 PROFILES = ("replica-2", "replica-3", "rs-2-1", "rs-4-2", "raid6-2", "raidz3-3", "rs-3-2")

@@ -17,7 +17,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.core.breaker import FAILURES_MAX
 from dwd.blocks.devices.fragments import Fetched, FragmentRouter
 from dwd.blocks.latency import Latencies
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(600_001)

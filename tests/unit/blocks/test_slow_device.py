@@ -21,8 +21,8 @@ from dwd.blocks.reader import BlockReader
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
 from dwd.runtime.tasks import Tasks
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
-from tests.fakes.virtual_time import VirtualClock, VirtualLoop
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
+from tests.support.fakes.virtual_time import VirtualClock, VirtualLoop
 
 OWNER = Owner(bucket="b", key="k")
 NODES, BLOCKS, READERS, READS, SETTLING = 7, 24, 8, 4_000, 30

@@ -17,7 +17,7 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.reader import locations
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="a/key")
 BIG = os.urandom(600_001)

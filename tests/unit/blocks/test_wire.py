@@ -39,9 +39,9 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.otlp.spans import spans_of
 from dwd.runtime.observability.sampling import Kept
 from dwd.runtime.observability.tracing import Recording
-from tests.fakes.carriers import MemoryWire
-from tests.fakes.memory_blocks import CLUSTER, MemoryCluster
-from tests.fakes.waiting import until
+from tests.support.fakes.carriers import MemoryWire
+from tests.support.fakes.memory_blocks import CLUSTER, MemoryCluster
+from tests.support.fakes.waiting import until
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(2_000_001)

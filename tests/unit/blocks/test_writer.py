@@ -16,7 +16,7 @@ from dwd.base.policy import Policy
 from dwd.blocks import latency, writer
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(600_001)

@@ -17,9 +17,9 @@ import pytest
 
 from dwctl.cmdline import spellings, tree
 from dwd.base.errors import DwError
-from tests.cli.bad_values import Crashes, bad_values, outside, stay_inside, write_files
-from tests.cli.lines import Line, lines
-from tests.cli.stage import examples, play, root, staged, verbs
+from tests.support.cli.bad_values import Crashes, bad_values, outside, stay_inside, write_files
+from tests.support.cli.lines import Line, lines
+from tests.support.cli.stage import examples, play, root, staged, verbs
 from tests.unit.dwctl.conftest import Node
 
 

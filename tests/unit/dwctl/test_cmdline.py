@@ -21,9 +21,9 @@ from dwctl.commands.blocks import device
 from dwctl.main import command_tree
 from dwctl.tables import names, table
 from dwd.pb.admin.v1 import admin_pb2 as pb
-from tests.cli.lines import lines
-from tests.cli.samples import SampleNode
-from tests.cli.stage import examples, has, play, root, staged, verbs
+from tests.support.cli.lines import lines
+from tests.support.cli.samples import SampleNode
+from tests.support.cli.stage import examples, has, play, root, staged, verbs
 from tests.unit.dwctl.conftest import Node, Ran
 from tools.man import man_pages
 

@@ -17,8 +17,8 @@ from dwctl.cmdline.completer import completions
 from dwctl.commands.completion import SCRIPTS, Shell
 from dwctl.context import read_cluster
 from dwctl.main import command_tree
-from tests.cli.samples import SampleNode
-from tests.cli.stage import staged, verbs
+from tests.support.cli.samples import SampleNode
+from tests.support.cli.stage import staged, verbs
 from tests.unit.dwctl.conftest import Ran
 
 Dwctl = Callable[..., Ran]

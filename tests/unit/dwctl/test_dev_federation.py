@@ -17,7 +17,7 @@ from dwctl.dev.layout import DevFolder, load_plan, make_plan
 from dwctl.dev.selection import choose
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.clock import SystemClock
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 from tests.unit.dwctl.conftest import Ran
 
 Dwctl = Callable[..., Ran]

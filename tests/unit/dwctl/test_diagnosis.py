@@ -17,8 +17,8 @@ from dwctl.main import command_tree
 from dwd.base.errors import DeadlineExceeded, PermissionDenied, Unavailable
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
-from tests.fakes.doctor import examine
-from tests.fakes.secrets import planted_secrets
+from tests.support.fakes.doctor import examine
+from tests.support.fakes.secrets import planted_secrets
 from tests.unit.dwctl.conftest import Node, Ran
 from tests.unit.features.diagnosis.test_checks import FIRING
 

@@ -26,9 +26,9 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
 from dwd.regions.replication.tree import CompareRoot, TellLeaves, TellSightings
 from dwd.runtime.pacing import TokenBucket
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.waiting import until
 from tests.unit.api.admin.settings.desk import operator
 
 Geo = Callable[..., Awaitable[Any]]

@@ -15,8 +15,8 @@ from dwd.api.s3.core.lifecycle import read_lifecycle
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
 from dwd.objects.access.document import read_policy
-from tests.fakes.iam import policy
-from tests.fakes.minio_export import IAM, archive
+from tests.support.fakes.iam import policy
+from tests.support.fakes.minio_export import IAM, archive
 
 
 def test_export_is_read_however_it_was_packed(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from dwctl.credentials import now_unix_ms
 from dwd.base.units import DAY_MS
 from dwd.features.vulnerabilities.core.matcher import day_of
 from dwd.pb.admin.v1 import advisories_pb2 as pb
-from tests.fakes.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
+from tests.support.fakes.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]

@@ -19,8 +19,8 @@ from dwctl.commands.features.sql.request import for_people
 from dwctl.output import Output
 from dwd.base.errors import InvalidArgument
 from dwd.pb.admin.v1 import sql_pb2 as pb
-from tests.cli.samples import SampleNode
-from tests.cli.stage import Played, play, staged
+from tests.support.cli.samples import SampleNode
+from tests.support.cli.stage import Played, play, staged
 
 HEAD = {"head": {"columns": [{"name": "name\x1b[2J", "type": "VARCHAR"}, {"name": "n", "type": "DECIMAL(38,2)"}]}}
 ROWS = '["é\\u001b[31m\\n\u009b",12345678901234567890.10]\n[null,7.00]\n["NULL",null]\n'.encode()

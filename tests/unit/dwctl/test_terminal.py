@@ -22,7 +22,7 @@ from dwctl.live_view import show
 from dwctl.output import Output
 from dwctl.tables import Column, laid_out, table
 from dwd.base.terminal import columns_of
-from tests.sampling import examples
+from tests.support.sampling import examples
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]

@@ -13,7 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import create_authority
 from dwd.net.pki.trust import authority_name
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 CLOCK = ManualClock()
 

@@ -16,10 +16,10 @@ from dwctl.output import Output, print_bytes
 from dwctl.runbooks import page
 from dwd.features.runbooks.core.templates import for_people
 from dwd.pb.admin.v1 import runbooks_pb2
-from tests.cli import samples
-from tests.cli.lines import lines
-from tests.cli.samples import SampleNode
-from tests.cli.stage import Stream, has, play, staged
+from tests.support.cli import samples
+from tests.support.cli.lines import lines
+from tests.support.cli.samples import SampleNode
+from tests.support.cli.stage import Stream, has, play, staged
 
 KEY = "=\x1b]0;x\x07\x9b\u202e"
 SHOWN = r"=\x1b]0;x\x07\x9b\u202e"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.ids import CONTROL_GROUP
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 
 @pytest.fixture

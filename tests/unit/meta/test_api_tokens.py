@@ -16,7 +16,7 @@ from dwd.meta.core.control.queries import GetApiToken, ListApiTokens
 from dwd.meta.core.control.rows import ApiTokenRow, ScopeAccess, Standing, TokenRole, TokenScope
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
-from tests.fakes.meta_group import EPOCH_MS, Group
+from tests.support.fakes.meta_group import EPOCH_MS, Group
 
 LATER_MS = EPOCH_MS + 1_000_000
 SCOPES = (

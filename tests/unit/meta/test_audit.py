@@ -30,9 +30,9 @@ from dwd.meta.core.audit.commands import (
 from dwd.meta.core.idempotency import Once
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.rpc.service import check_proposal
-from tests.fakes.audit_nodes import act
-from tests.fakes.memory_audit_log import tree_root
-from tests.fakes.meta_group import ONE_SHARD, SHARD, Group
+from tests.support.fakes.audit_nodes import act
+from tests.support.fakes.memory_audit_log import tree_root
+from tests.support.fakes.meta_group import ONE_SHARD, SHARD, Group
 
 
 @pytest.fixture

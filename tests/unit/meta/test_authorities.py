@@ -24,7 +24,7 @@ from dwd.meta.core.control.rows import AuthorityState, Domain, NodeAddresses, Se
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
 from dwd.net.keys.boxes import HEADER, NONCE_BYTES, SALT_BYTES, TAG_BYTES
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 NODES = (NodeId(1), NodeId(2))
 FIRST, SECOND, THIRD = "a" * 16, "b" * 16, "c" * 16

@@ -31,7 +31,7 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.queries import BucketBlocks, HeadObject
 from dwd.meta.core.shard.rows import OwnedBlock
-from tests.fakes.meta_group import Group, block
+from tests.support.fakes.meta_group import Group, block
 from tests.unit.meta.test_versions_of_objects import newest, put
 
 OFF = Versioning.OFF

@@ -20,10 +20,10 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.workers.membership import MembershipWorker
 from dwd.raft.core.types import MemberRole
 from dwd.runtime.clock import SystemRng
-from tests.fakes.memory_transport import MemoryNetwork
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import CLOCK, Node, configuration, running, soon
-from tests.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.fakes.memory_transport import MemoryNetwork
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import CLOCK, Node, configuration, running, soon
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
 
 def put(key: str, **changes: Any) -> PutObject:

@@ -55,7 +55,7 @@ from dwd.meta.core.control.rows import (
     ShardRange,
     Standing,
 )
-from tests.fakes.meta_group import EPOCH_MS, Group
+from tests.support.fakes.meta_group import EPOCH_MS, Group
 
 WHOLE = (ShardRange(start=b"", group=GroupId(1)),)
 

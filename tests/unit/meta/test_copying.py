@@ -13,7 +13,7 @@ from dwd.base.errors import Corrupt, NoSpace
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.store import database, online_copy
 from dwd.raft.snapshots.pages import HASH_BYTES, hash_pages
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 
 def put(group: Group, first: int, count: int) -> None:

@@ -23,7 +23,7 @@ from dwd.runtime.failed_syncs import skip_closing_checkpoint
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import UndoLog, drop_unsynced
 from dwd.testing.recording_vfs import RecordingVfs
-from tests.fakes.meta_group import CLUSTER, SHARD, Group
+from tests.support.fakes.meta_group import CLUSTER, SHARD, Group
 
 
 class Process:

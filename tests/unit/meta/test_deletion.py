@@ -22,7 +22,7 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject, SealBucket, UnsealBucket
 from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.deletion import delete_bucket
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 
 class Steps:

@@ -26,8 +26,8 @@ from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.vacuum import vacuum
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
-from tests.fakes.meta_group import SHARD, Group
-from tests.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.support.fakes.meta_group import SHARD, Group
+from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
 from tests.unit.node.rows import node_row, topology
 
 BALLAST = Path("/ballast")

@@ -32,8 +32,8 @@ from dwd.meta.core.control.job_rows import JobPlan, JobState, JobWish, arguments
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeAddresses, NodeStanding
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.migrations.commands import SetVersion
-from tests.fakes.meta_group import Group
-from tests.fakes.meta_nodes import add_node
+from tests.support.fakes.meta_group import Group
+from tests.support.fakes.meta_nodes import add_node
 from tests.unit.meta.test_codec import sample
 
 N1, N2 = NodeId(1), NodeId(2)

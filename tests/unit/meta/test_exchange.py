@@ -45,9 +45,9 @@ from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.rpc.silence import HEARD_LOOKS, OVERLOADED_MS, Gaps
 from dwd.runtime.clock import SystemClock
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import until
-from tests.fakes.windows import fix_windows
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import until
+from tests.support.fakes.windows import fix_windows
 
 CLUSTER = ClusterId("c1" * 16)
 CLOCK = SystemClock()

@@ -24,7 +24,7 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.extents import Extent
 from dwd.meta.core.shard.queries import BucketBlocks, GetObject, HeadObject
-from tests.fakes.meta_group import Group, block
+from tests.support.fakes.meta_group import Group, block
 from tests.unit.meta.test_block_classes import classes, move, put_blocks
 from tests.unit.meta.test_versions_of_objects import newest
 

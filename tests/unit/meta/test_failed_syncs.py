@@ -18,7 +18,7 @@ from dwd.meta.store import database
 from dwd.raft.snapshots.incoming_file import IncomingFile
 from dwd.runtime.failed_syncs import raise_checkpoint_errors
 from dwd.runtime.os_files import OsFile, OsFiles
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 VFS = "losing"
 

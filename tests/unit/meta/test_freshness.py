@@ -18,8 +18,8 @@ from dwd.meta.core.control.commands import CreateBucket, CreateUser, DeleteUser
 from dwd.meta.core.control.queries import GetUser
 from dwd.meta.freshness import FRESHNESS_SECONDS, Freshness
 from dwd.objects.bulk_delete.listing import Listing
-from tests.fakes.meta_nodes import CLOCK, Node, running, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.support.fakes.waiting import until
 
 LATER = FRESHNESS_SECONDS + 0.1
 

@@ -13,8 +13,8 @@ from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
-from tests.fakes.meta_group import CLUSTER, SHARD, Group
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.meta_group import CLUSTER, SHARD, Group
+from tests.support.fakes.virtual_time import SeededRng
 
 
 def filled(directory: Path) -> int:

@@ -15,7 +15,7 @@ from dwd.meta.store.database import translated
 from dwd.meta.store.databases import folder_of
 from dwd.meta.store.guest import GuestDatabases
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.meta_group import SHARD, Group
+from tests.support.fakes.meta_group import SHARD, Group
 
 PUT = PutObject(bucket="b", key="k", bucket_epoch=1, size=1, etag="e", inline=b"x")
 HEAD = HeadObject(bucket="b", key="k")

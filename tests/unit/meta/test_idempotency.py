@@ -16,7 +16,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DeleteObject, Precondition, PutObject
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.versions import OLDEST
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 from tests.unit.meta.test_shard_objects import put
 
 KEY = Once(key=b"k" * 32, request=b"r" * 32)

@@ -29,7 +29,7 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard import fences
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, HoldFence, SweepFences
 from dwd.meta.core.shard.queries import GetFences, GetUsage
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 HERE, THERE = NodeId(1), NodeId(2)
 LEASE_MS = 10_000

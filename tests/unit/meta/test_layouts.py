@@ -15,7 +15,7 @@ from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, Retire
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.shard.commands import AckGc, DeleteObject, FenceLayouts, PutObject, UpdateBlock
 from dwd.meta.core.shard.queries import GetCounts
-from tests.fakes.meta_group import Group, block
+from tests.support.fakes.meta_group import Group, block
 
 HASH = hashlib.sha256(b"staged").digest()
 

@@ -13,7 +13,7 @@ from dwd.meta.core.control.rows import Liveness, NodeStanding, SettingRow
 from dwd.meta.core.leaderships import Leading, LedGroup
 from dwd.meta.workers.leaderships import MOVES_AT_ONCE, REST_SECONDS, SETTLE_SECONDS, LeadershipWorker
 from dwd.runtime.worker import Progress
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import node_row, topology
 
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId
 from dwd.meta.core.leaderships import GAP, Leading, LedGroup, Move, plan_moves
-from tests.sampling import examples
+from tests.support.sampling import examples
 
 MOVES = 10_000
 

@@ -9,7 +9,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.core.load_sketch import HOT_KEYS, SAMPLE_KEYS, LoadSketch
 from dwd.meta.core.shard.queries import GetCounts, HeadObject, ListObjects
 from dwd.meta.store.meter import Meter
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 SHARD = GroupId(1)
 

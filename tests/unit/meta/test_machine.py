@@ -18,8 +18,8 @@ from dwd.meta.store.reader import GroupReader
 from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.types import Configuration, Entry, EntryKind, Member, MemberRole
 from dwd.runtime.os_files import OsFiles
-from tests.descriptors import no_descriptors_left
-from tests.fakes.meta_group import CLUSTER, SHARD, Group, content_hash
+from tests.support.descriptors import no_descriptors_left
+from tests.support.fakes.meta_group import CLUSTER, SHARD, Group, content_hash
 
 
 def put(key: str, size: int = 1) -> PutObject:

@@ -19,7 +19,7 @@ from dwd.meta.core.shard.commands import CreateUpload, PutObject
 from dwd.meta.core.shard.queries import HeadObject, ListObjects, ListUploads
 from dwd.meta.usage import usage
 from dwd.meta.view import ControlView
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 PLAIN = {"".join(letters) for count in (1, 2, 3) for letters in product("at/z", repeat=count)}
 KEYS = sorted(PLAIN | {"ä", "t/€", "😀"})

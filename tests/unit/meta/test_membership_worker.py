@@ -26,8 +26,8 @@ from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, 
 from dwd.raft.transport import Absence
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.worker import Progress
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_group import ONE_SHARD
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_group import ONE_SHARD
 
 ONE, TWO = GroupId(1), GroupId(2)
 

@@ -26,7 +26,7 @@ from dwd.meta.core.control.queries import ListOperators
 from dwd.meta.core.control.rows import OperatorRow, Role, ShardRange, Standing
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
-from tests.fakes.meta_group import CLUSTER, EPOCH_MS, SHARD, Group
+from tests.support.fakes.meta_group import CLUSTER, EPOCH_MS, SHARD, Group
 
 LATER_MS = EPOCH_MS + 1_000_000
 

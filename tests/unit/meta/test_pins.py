@@ -14,7 +14,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.membership import outstanding, wanted
 from dwd.meta.core.pins import Pin
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from tests.fakes.meta_group import ONE_SHARD
+from tests.support.fakes.meta_group import ONE_SHARD
 
 GROUP = GroupId(7)
 ROLES = {"v": MemberRole.VOTER, "l": MemberRole.LEARNER, "w": MemberRole.WITNESS}

@@ -24,8 +24,8 @@ from dwd.raft.host.proposals import Proposals
 from dwd.raft.host.submit import _await_batch
 from dwd.raft.ports import Applied
 from dwd.runtime.tasks import Tasks
-from tests.fakes.meta_nodes import SHARD, running, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import SHARD, running, soon
+from tests.support.fakes.waiting import until
 
 
 class Daemon:

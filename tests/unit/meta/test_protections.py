@@ -14,7 +14,7 @@ from dwd.features.compliance.classification.core import changes
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.meta.core.control.protections import regions as shared
 from dwd.meta.core.control.replication.commands import LearnCharter, ListAccounts, SumAccounts
-from tests.fakes.protected_regions import Control, exchange, regions_of
+from tests.support.fakes.protected_regions import Control, exchange, regions_of
 
 PHI, HIPAA = DataClass.PHI, "compliance.hipaa@bucket/bkt"
 LABELLED = partial(changes.labelled, at=Selector(), data_class=PHI, lower=False)

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.errors import Busy, Unavailable
 from dwd.meta import quorum_watch
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 async def test_watch_goes_on_when_control_is_only_busy(monkeypatch: pytest.MonkeyPatch) -> None:

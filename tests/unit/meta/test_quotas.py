@@ -30,7 +30,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ChosenPart, CompleteUpload, CopyInsideShard, CreateUpload, PutPart
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.versions import NEWEST
-from tests.fakes.meta_group import Group, block
+from tests.support.fakes.meta_group import Group, block
 from tests.unit.meta.test_versions_of_objects import newest, put
 
 OFF, ENABLED, SUSPENDED = Versioning.OFF, Versioning.ENABLED, Versioning.SUSPENDED

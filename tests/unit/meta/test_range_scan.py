@@ -21,7 +21,7 @@ from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, ListObjects, ListVersion
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.versions import NEWEST
 from dwd.objects.core.names import version_name
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 from tests.unit.meta.test_many_shards import KEYS, STARTS, Shards
 
 EVERYTHING = ScanObjects(bucket="b", first=b"", end=LAST, facts=(ObjectFact.KEY,))

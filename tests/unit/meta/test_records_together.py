@@ -13,7 +13,7 @@ from dwd.meta.core.control.events.commands import ListEvents, RecordEvent
 from dwd.meta.core.control.records import table
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, SetRecord, SetRecords
 from dwd.meta.core.migrations.commands import SetVersion
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 EVENT = RecordEvent(kind="alert.firing", text="Something is wrong")
 NEW = SetRecord(path="b", body=b"2")

@@ -19,7 +19,7 @@ from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import OLDEST
 from dwd.net.keys.keyring import Keyring
 from dwd.net.keys.remote_keys import encrypt_remote_keys
-from tests.fakes.meta_group import CLUSTER, SHARD, Group
+from tests.support.fakes.meta_group import CLUSTER, SHARD, Group
 
 BOX = encrypt_remote_keys(Keyring({1: bytes(32)}, active=1), "aws", secret_key="s", session_token="")
 

@@ -50,15 +50,15 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.core.chunker import Chunker
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
-from tests.fakes.meta_group import Group, content_hash
-from tests.fakes.regions import USER
-from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions import checkers, reshaping
 from tests.sim.regions.links import Wan
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage
 from tests.sim.regions.site import BLOCK_BYTES, Site
 from tests.sim.regions.world import all_regions
+from tests.support.fakes.meta_group import Group, content_hash
+from tests.support.fakes.regions import USER
+from tests.support.fakes.virtual_time import SeededRng, run_mortally
 
 BUCKET, CUT = "bkt", b"bkt\0d/m"
 LEFT, RIGHT = "d/a", "d/z"

@@ -30,8 +30,8 @@ from dwd.meta.proposer import Proposer
 from dwd.meta.router import ATTEMPT_SECONDS, LOCAL_SECONDS, SLOW_LEADER_SECONDS, Router
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_group import ONE_SHARD
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_group import ONE_SHARD
 
 GROUP = GroupId(1)
 CLOCK = SystemClock()

@@ -10,7 +10,7 @@ from dwd.meta.workers.scan import SMALL_ROWS, ScanWorker
 from dwd.raft.ports import Scan
 from dwd.runtime.passes import PassDirectory, Passes
 from dwd.testing.files import MemoryFiles
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 async def test_scan_goes_on_with_the_next_replica_when_the_node_restarts() -> None:

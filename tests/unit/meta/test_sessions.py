@@ -9,7 +9,7 @@ from dwd.base.ids import LogIndex
 from dwd.meta.core.apply import RegisterSession
 from dwd.meta.core.sessions import SESSION_IDLE_ENTRIES, SESSIONS_MAX, WINDOW_MAX, Sessions
 from dwd.meta.core.shard.commands import CreateUpload
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 
 def make(number: int) -> CreateUpload:

@@ -16,8 +16,8 @@ from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingEdit
 from dwd.meta.core.migrations.commands import SetVersion
-from tests.fakes.meta_group import Group
-from tests.fakes.meta_nodes import add_node
+from tests.support.fakes.meta_group import Group
+from tests.support.fakes.meta_nodes import add_node
 
 OWN = "a@node/0000000000000001"
 

@@ -43,7 +43,7 @@ from dwd.meta.core.shard.queries import (
     RepairPage,
 )
 from dwd.meta.core.versions import NEWEST, OLDEST
-from tests.fakes.meta_group import EPOCH_MS, Group, block
+from tests.support.fakes.meta_group import EPOCH_MS, Group, block
 
 FAR = Stamp(1 << 62)
 

@@ -22,9 +22,9 @@ from dwd.meta.workers.checkpoint import CheckpointWorker
 from dwd.meta.workers.scan import ScanWorker
 from dwd.raft.core.types import Role
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import CLOCK, Node, running, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.support.fakes.waiting import until
 
 
 class Auditor:

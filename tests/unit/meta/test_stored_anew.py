@@ -11,7 +11,7 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.commands import AckGc, CopyInsideShard, DeleteObject, PutObject, ReplaceBlock, UpdateBlock
 from dwd.meta.core.shard.queries import BucketBlocks, FindBlocks, GcPage, GetCounts, GetObject, RepairPage
-from tests.fakes.meta_group import EPOCH_MS, Group, block
+from tests.support.fakes.meta_group import EPOCH_MS, Group, block
 
 LATE = Stamp(1 << 62)
 

@@ -26,7 +26,7 @@ from dwd.meta.core.control.slo_counters.commands import (
 )
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.versions import NEWEST
-from tests.fakes.meta_group import EPOCH_MS, Group
+from tests.support.fakes.meta_group import EPOCH_MS, Group
 
 NOW = EPOCH_MS // 1000 // QUARTER * QUARTER
 EARLIER = NOW - 40 * QUARTER

@@ -20,7 +20,7 @@ from dwd.meta.core.shard.commands import (
     PutPart,
 )
 from dwd.meta.core.shard.queries import GcPage, GetObject, GetPartBounds, GetUsage, ListParts, ListUploads
-from tests.fakes.meta_group import Group, block
+from tests.support.fakes.meta_group import Group, block
 
 FAR = Stamp(1 << 62)
 UPLOAD = "0" * 31 + "1"

@@ -11,7 +11,7 @@ from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.store import database, vacuum
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_group import SHARD, Group
+from tests.support.fakes.meta_group import SHARD, Group
 
 
 def make_worker(databases: Mock, *, leads: bool = False, voters: int = 1) -> VacuumWorker:

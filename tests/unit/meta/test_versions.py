@@ -15,9 +15,9 @@ from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.tx import Tx
 from dwd.meta.core.versions import KNOWN, NEWEST, OLDEST, Versions
 from dwd.raft.core.types import Entry
-from tests.fakes.meta_group import SHARD, Group, content_hash
-from tests.fakes.meta_nodes import running, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import SHARD, Group, content_hash
+from tests.support.fakes.meta_nodes import running, soon
+from tests.support.fakes.waiting import until
 from tests.unit.meta.test_shard_objects import put
 
 

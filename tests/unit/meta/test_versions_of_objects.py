@@ -41,8 +41,8 @@ from dwd.meta.core.shard.queries import (
 )
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.versions import NEWEST
-from tests.fakes.meta_group import EPOCH_MS, Group, block
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.meta_group import EPOCH_MS, Group, block
+from tests.support.fakes.virtual_time import SeededRng
 
 FAR = Stamp(1 << 62)
 KEYS = ("a/1", "a/2", "b", "c/x/1", "d")

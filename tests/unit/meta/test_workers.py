@@ -32,8 +32,8 @@ from dwd.meta.workers.deletion import DeletionWorker
 from dwd.meta.workers.liveness import DOWN_SECONDS, LivenessWorker
 from dwd.meta.workers.upkeep import DRAIN_ROWS, QUIET_SWEEP_SECONDS, SWEEP_SECONDS, UpkeepOptions, UpkeepWorker
 from dwd.runtime.worker import Progress
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_group import ONE_SHARD, SHARD, Group, block
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_group import ONE_SHARD, SHARD, Group, block
 
 HERE = NodeId(1)
 

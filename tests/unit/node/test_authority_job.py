@@ -31,11 +31,11 @@ from dwd.net.pki.authority import create_authority, decrypt_authority, encrypt_a
 from dwd.net.pki.trust import authority_name
 from dwd.node.identity.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
 from dwd.runtime.clock import SystemClock
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.solo_job import SoloJob
-from tests.fakes.virtual_time import run_mortally
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.solo_job import SoloJob
+from tests.support.fakes.virtual_time import run_mortally
+from tests.support.jobs.harness import Scenario, survive
 
 CLUSTER = ClusterId("ab" * 16)
 ADMIN = NodeId(0)

@@ -14,7 +14,7 @@ from dwd.node import cli
 from dwd.node.cli import init
 from dwd.node.config.load import load_with_faults, sections_of
 from dwd.node.config.settings import Settings
-from tests.cli.bad_values import NUMBERS, TEXTS, Crashes, bad_values, stay_inside, write_files
+from tests.support.cli.bad_values import NUMBERS, TEXTS, Crashes, bad_values, stay_inside, write_files
 
 
 @pytest.mark.campaign

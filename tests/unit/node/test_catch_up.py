@@ -10,7 +10,7 @@ import pytest
 from dwd.node.serving import readiness
 from dwd.node.serving.readiness import CatchUpCheck
 from dwd.runtime.clock import SystemClock
-from tests.fakes.raft_cluster import FAST, TestCluster
+from tests.support.fakes.raft_cluster import FAST, TestCluster
 
 
 async def test_node_is_caught_up_only_when_it_has_applied_what_it_missed(tmp_path: Path) -> None:

@@ -31,8 +31,8 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from tests.fakes.meta_group import CLUSTER, Group
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import CLUSTER, Group
+from tests.support.fakes.waiting import until
 
 PLACE = {"addresses": NodeAddresses(grpc="g", s3="s", admin="a"), "domain": Domain(zone="z")}
 

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock, call
 
 from dwd.api.plugins.feature import Feature, WorkerSpec
 from dwd.node.feature_host import start_workers
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 
 
 async def test_worker_that_is_due_is_built_though_it_never_gets_to_work() -> None:

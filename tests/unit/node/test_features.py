@@ -17,7 +17,7 @@ from dwd.node.feature_host import LazyWorker
 from dwd.node.features import FEATURES
 from dwd.runtime import lazy
 from dwd.runtime.worker import Progress
-from tests.fakes.features import FakeContext
+from tests.support.fakes.features import FakeContext
 
 
 def test_every_folder_of_features_is_listed():

@@ -48,9 +48,9 @@ from dwd.runtime.observability.increments import IncrementMerger, Increments, In
 from dwd.runtime.observability.recent_lines import NewLines
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.regions import federation
-from tests.fakes.waiting import until
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.regions import federation
+from tests.support.fakes.waiting import until
 
 CLOCK = SystemClock()
 

@@ -40,8 +40,8 @@ from dwd.net.pki.authority import create_authority, decrypt_authority, encrypt_a
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 from dwd.node.identity.keyring_job import RotateKind
 from dwd.runtime.clock import SystemClock
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.jobs.harness import Scenario, survive
 
 FIRST = {1: bytes(range(32))}
 CLUSTER = ClusterId("ab" * 16)
@@ -176,7 +176,7 @@ def rotated(cluster: JobCluster) -> Keyring:
 
 
 def run(scenario: Any) -> None:
-    from tests.fakes.virtual_time import run_mortally  # noqa: PLC0415
+    from tests.support.fakes.virtual_time import run_mortally  # noqa: PLC0415
 
     async def go() -> None:
         cluster = JobCluster(kinds)

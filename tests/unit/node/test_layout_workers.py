@@ -19,7 +19,7 @@ from dwd.meta.core.shard.commands import FenceLayouts
 from dwd.meta.core.shard.rows import EpochUse, ShardCounts
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.runtime.worker import Progress
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import topology
 
 UP, DOWN, LOST = DeviceHealth.UP, DeviceHealth.DOWN, DeviceHealth.LOST

@@ -23,8 +23,8 @@ from dwd.node.metadata_copy import search, writer
 from dwd.node.metadata_copy.directory import CopyDirectory
 from dwd.node.metadata_copy.source import CopySource, PinnedDatabase
 from dwd.testing.faulty_files import FaultyFiles
-from tests.fakes.copied_node import CLOCK, FILES, CopiedNode
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.copied_node import CLOCK, FILES, CopiedNode
+from tests.support.fakes.meta_nodes import soon
 
 pytestmark = pytest.mark.slow
 

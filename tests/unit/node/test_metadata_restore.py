@@ -20,7 +20,7 @@ from dwd.base.ids import NodeId
 from dwd.node.commands.restore_metadata import restore_metadata
 from dwd.node.metadata_copy.manifest import write_manifest
 from dwd.node.metadata_copy.search import require_nothing_to_restore
-from tests.fakes.copied_node import FILES, CopiedNode
+from tests.support.fakes.copied_node import FILES, CopiedNode
 
 GOLDEN = Path(__file__).parents[2] / "golden" / "metadata-copy-1.tar.xz"
 

@@ -30,9 +30,9 @@ from dwd.node.identity.recoveries import KEPT_MAX, Recovery, audit, record, reco
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_group import CLUSTER, Group
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_group import CLUSTER, Group
 
 DAY = 86_400
 START_MS = 1_900_000_000_000

@@ -23,7 +23,7 @@ from dwd.node.membership.removal import (
 )
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import CLUSTER, members
 
 ME = NodeId(1)

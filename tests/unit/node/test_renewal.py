@@ -23,7 +23,7 @@ from dwd.node.identity.certificate import LEAVE_SECONDS_MAX, NodeCertificate
 from dwd.node.identity.renewal import CertificateWorker
 from dwd.raft.host.clock_guard import ClockStatus
 from dwd.runtime.worker import Progress
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import CLUSTER, node_row, topology
 
 LASTING = timedelta(days=90)

@@ -18,7 +18,7 @@ from dwd.meta.core.control.rows import Liveness
 from dwd.meta.workers.upkeep import QUIET_SWEEP_SECONDS, UpkeepWorker
 from dwd.node.steady_state import SteadyState
 from dwd.runtime import changes
-from tests.fakes.meta_nodes import CLOCK, running, soon
+from tests.support.fakes.meta_nodes import CLOCK, running, soon
 
 NODE = NodeId(1)
 

@@ -17,7 +17,7 @@ from dwd.meta.core.control.rows import ApiTokenRow, Standing, TokenRole
 from dwd.net.pki.authority import create_authority
 from dwd.net.rpc.server import RpcServer
 from dwd.node.serving.token_listener import TokenAdmission
-from tests.fakes.rest import MemoryTokens
+from tests.support.fakes.rest import MemoryTokens
 from tests.unit.net.rpc.conftest import CLUSTER, Handlers, SkewedClock, World
 
 BURST = 5

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.objects.bodies import ADMIN
 
 

@@ -16,8 +16,8 @@ from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.values import SOURCE_ETAG, ChecksumKind, Claim, CompletedPart, CopySource, ObjectHeaders
 from tests.contract.objects_contract import Given
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
 
 CLUSTER = Encryption(mode=EncryptionMode.CLUSTER)

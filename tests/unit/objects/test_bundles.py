@@ -27,13 +27,13 @@ from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
-from tests.fakes.dr_node import dr_node
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
-from tests.fakes.regions import federation
-from tests.fakes.restore_site import OWNER, Site, kinds_of
-from tests.fakes.waiting import until
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
+from tests.support.fakes.regions import federation
+from tests.support.fakes.restore_site import OWNER, Site, kinds_of
+from tests.support.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, BytesBody
 from tests.unit.objects.test_shared_parts import COLD, SEALED, compose, compress
 from tests.unit.objects.test_versions_harm import collect

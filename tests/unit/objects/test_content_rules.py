@@ -15,9 +15,9 @@ from dwd.meta.core.control.documents import RULES
 from dwd.objects.core.content_rules import ContentRules, decode_rules, encode_rules, without
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.gateway import ALICE, Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.gateway import ALICE, Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, Pieces
 
 PNG = b"\x89PNG\r\n\x1a\n" + bytes(600)

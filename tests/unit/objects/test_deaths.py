@@ -26,8 +26,8 @@ from dwd.objects.lifecycle import scanner
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.service import ObjectService
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders, VersionRequest
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 from tests.unit.objects.lifecycle.test_lifecycle_worker import LaterClock, finish, put, rule
 from tests.unit.objects.test_moved import rows

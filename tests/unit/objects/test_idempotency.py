@@ -10,9 +10,9 @@ from dwd.base.errors import OutcomeUnknown
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, Pieces
 from tests.unit.objects.test_upload import failing
 

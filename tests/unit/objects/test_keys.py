@@ -10,8 +10,8 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.objects.values import CopySource, ObjectHeaders
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, Pieces
 
 Verb = Callable[[ObjectNode, str], Awaitable[Any]]

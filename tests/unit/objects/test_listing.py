@@ -12,9 +12,9 @@ from dwd.meta.core.shard.queries import ListAnswer, UploadsAnswer, VersionsAnswe
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.core.headers import encode_headers
 from dwd.objects.values import ListRequest, ObjectHeaders, VersionRequest
-from tests.fakes.loop_watch import in_short_turns
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.loop_watch import in_short_turns
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
 
 ROWS = 1_000

@@ -16,8 +16,8 @@ from dwd.meta.core.control.documents import ENABLED, VERSIONING
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.objects.values import CopySource, ObjectHeaders, VersionRequest
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, Pieces
 
 

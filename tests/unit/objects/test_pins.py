@@ -28,10 +28,10 @@ from dwd.objects import read
 from dwd.objects.memory_budgets import NARROW_BYTES, DownloadBudget
 from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.runtime.files import Buffer
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.rest import rest
-from tests.fakes.tier_node import ADMIN, TierNode, finish, tier_node
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.rest import rest
+from tests.support.fakes.tier_node import ADMIN, TierNode, finish, tier_node
 from tests.unit.objects.bodies import BytesBody, Pieces, pattern
 
 DATA = pattern(max(4 * NARROW_BYTES, 600_000))

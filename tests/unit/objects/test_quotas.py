@@ -17,10 +17,10 @@ from dwd.meta.core.control.commands import CreateUser
 from dwd.objects import quotas
 from dwd.objects.quotas import LOOK_SECONDS, Quotas
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 
 
 class Door:

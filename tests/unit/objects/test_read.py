@@ -17,10 +17,10 @@ from dwd.objects.download_pace import PACED_BYTES_MAX, PACED_BYTES_MIN, begin_do
 from dwd.objects.memory_budgets import HELD_BYTES_MAX, NARROW_BYTES
 from dwd.objects.read_spans import SLOW_CROWD
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
-from tests.fakes.waiting import PATIENCE_SECONDS, until
-from tests.sampling import examples
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.sampling import examples
 from tests.unit.objects.bodies import ADMIN, Pieces
 
 BLOCKS = 4

@@ -15,8 +15,8 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.download_pace import begin_download
 from dwd.objects.memory_budgets import DownloadBudget
 from dwd.objects.read_spans import REMOTE_KEPT_BYTES, read_remote_spans
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.virtual_time import run_virtually
 
 
 class Source:

@@ -20,10 +20,10 @@ from dwd.meta.core.shard.queries import BlockPage
 from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_rebuilds import MemoryRebuilds
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_rebuilds import MemoryRebuilds
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN
 
 HERE = NodeId(1)

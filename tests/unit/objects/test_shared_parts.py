@@ -20,10 +20,10 @@ from dwd.meta.core.shard.queries import GetObject
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
-from tests.fakes.regions import federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
+from tests.support.fakes.regions import federation
+from tests.support.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 from tests.unit.objects.test_moved import move, rows
 from tests.unit.objects.test_versions_harm import collect

@@ -23,8 +23,8 @@ from dwd.objects.upload_budgets import PARTIAL_BLOCKS
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
-from tests.fakes.meta_nodes import soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 
 

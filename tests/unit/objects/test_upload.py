@@ -27,10 +27,10 @@ from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
+from tests.support.fakes.waiting import until
 from tests.unit.objects.bodies import ADMIN, Pieces, pattern
 
 

@@ -22,11 +22,11 @@ from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.net.keys.keyring import new_keyring
 from dwd.objects.vault import logins
 from dwd.objects.vault.worker import CHECK_SECONDS, VaultWorker
-from tests.fakes.alert_bench import Bench
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
-from tests.fakes.proofs import proves
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.proofs import proves
 
 
 class Site:

@@ -18,8 +18,8 @@ from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
 from dwd.meta.core.shard.queries import GcPage
 from dwd.objects.service import ObjectService
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders, VersionRequest
-from tests.fakes.meta_nodes import SHARD, soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.objects.bodies import ADMIN, BytesBody
 
 FAR = stamp_of(1 << 45)

@@ -11,7 +11,7 @@ import pytest
 from dwd.runtime import allocator
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.buffers import allocate_write_once
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 PROGRAM = """
 import asyncio, ctypes, sys

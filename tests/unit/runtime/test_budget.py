@@ -11,8 +11,8 @@ from dwd.base.units import MIB
 from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import until
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import until
 
 
 class Holder:

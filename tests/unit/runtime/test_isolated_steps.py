@@ -14,7 +14,7 @@ from dwd.runtime.isolated_steps import WAIT_SECONDS, IsolatedSteps
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes.virtual_time import VirtualClock, run_virtually
+from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
 STEP_SECONDS = 0.1
 

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.observability import metrics
-from tests.fakes.virtual_time import VirtualClock, VirtualLoop, run_virtually
+from tests.support.fakes.virtual_time import VirtualClock, VirtualLoop, run_virtually
 
 
 def measured(block_seconds: float, calm_seconds: float = 0.3) -> tuple[float, float, list[object]]:

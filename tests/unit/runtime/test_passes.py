@@ -11,7 +11,7 @@ from dwd.base.units import DAY_MS, DAY_SECONDS
 from dwd.runtime.passes import KEPT_MS, SAVE_SECONDS, PassDirectory, Passes
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 PATH = Path("/data/passes")
 NOTE = Owner(bucket="b", key="k")

@@ -15,7 +15,7 @@ from dwd.runtime.quiet import CHECK_SECONDS
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
+from tests.support.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
 
 
 class Sleeper:

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.errors import Unavailable
 from dwd.runtime.request_window import RequestWindow
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.virtual_time import run_virtually
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from dwd.runtime.silence import limit_silence, note_progress
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.virtual_time import run_virtually
 
 
 async def move(steps: int) -> None:

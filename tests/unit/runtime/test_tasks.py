@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.errors import Busy, Unavailable
 from dwd.runtime.tasks import Tasks
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.virtual_time import run_virtually
 
 
 class Reports:

@@ -24,7 +24,7 @@ from dwd.base.errors import (
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import BACKOFF_SECONDS_MAX, QUIET_FAILURES, WorkerRunner, WorkerState, WorkerStatus
-from tests.fakes.virtual_time import EPOCH_MS, SeededRng, VirtualClock, run_virtually
+from tests.support.fakes.virtual_time import EPOCH_MS, SeededRng, VirtualClock, run_virtually
 
 IDLE_SECONDS = 100.0
 Step = Progress | Exception

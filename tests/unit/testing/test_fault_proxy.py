@@ -12,7 +12,7 @@ import pytest
 from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId
 from dwd.testing.fault_proxy import FaultProxy
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 
 HERE, THERE = NodeId(1), NodeId(2)
 PATIENCE_SECONDS = 20.0

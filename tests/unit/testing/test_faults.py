@@ -19,9 +19,9 @@ from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.testing.faults import Faults, Rules, load_rules
 from dwd.testing.files import MemoryFiles
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import until
-from tests.testing_daemon import faulty_daemon
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import until
+from tests.support.testing_daemon import faulty_daemon
 
 ONE, TWO = NodeId(1), NodeId(2)
 

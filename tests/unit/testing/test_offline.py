@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests import offline
+from tests.support import offline
 
 
 def test_only_loopback_reaches_the_socket(monkeypatch: pytest.MonkeyPatch) -> None:

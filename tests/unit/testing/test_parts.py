@@ -11,7 +11,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests import parts
+from tests.support import parts
 
 NIGHTLY = Path(__file__).parents[3] / ".github" / "workflows" / "nightly.yml"
 PART_SECONDS_MAX = 1800

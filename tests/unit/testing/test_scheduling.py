@@ -25,7 +25,9 @@ def run(pytester, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[3]))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     pytester.makeini("[pytest]\nmarkers = integration")
-    return lambda: pytester.run(sys.executable, "-m", "pytest", "-p", "tests.scheduling", "--workers", "3", timeout=300)
+    return lambda: pytester.run(
+        sys.executable, "-m", "pytest", "-p", "tests.support.scheduling", "--workers", "3", timeout=300
+    )
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from dwd.runtime.clock import SystemClock
-from tests.fakes.advisory_sources import HIGH, PUBLIC_KEY, osv, write_database
+from tests.support.fakes.advisory_sources import HIGH, PUBLIC_KEY, osv, write_database
 from tools.update_dependencies import IGNORED, TEXT, run, update
 
 pytestmark = pytest.mark.campaign

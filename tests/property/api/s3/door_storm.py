@@ -18,12 +18,12 @@ from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.s3protocol.dates import basic
 from dwd.objects.s3protocol.encoding import decode, encode
 from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, signature, signing_key, string_to_sign
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, Gateway, gateway
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import object_node
 from tests.property.api.s3.documents import DOCUMENTS
 from tests.property.api.s3.garbling import Garbler
 from tests.property.api.s3.heads import METHODS, headers_of, query_of
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Gateway, gateway
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import object_node
 
 RESOURCES = (
     *((one.resource, one.of_object) for one in DOCUMENTS),

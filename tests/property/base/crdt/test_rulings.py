@@ -24,8 +24,8 @@ from dwd.meta.core.shard.replication.queries import GetParcel
 from dwd.meta.core.shard.replication.rows import SharedEntry
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.regions.conflicts.strategies import plan_for
-from tests.fakes.meta_group import Group
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.meta_group import Group
+from tests.support.fakes.virtual_time import SeededRng
 
 REGIONS = tuple(map(RegionId, (1, 2, 3)))
 WAYS = list(permutations(REGIONS, 2))

@@ -21,8 +21,8 @@ from dwd.features.sql.guard.check import check
 from dwd.features.sql.tables.system_tables import all_tables
 from dwd.features.sql.worker.tables.arrow import Stream
 from dwd.features.sql.worker.tables.binding import bind_tables
-from tests.fakes.memory_tables import MemoryTables
-from tests.sampling import examples
+from tests.support.fakes.memory_tables import MemoryTables
+from tests.support.sampling import examples
 
 NOON_MS = 1_767_268_800_000
 """2026-01-01 12:00:00 UTC."""

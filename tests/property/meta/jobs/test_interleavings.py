@@ -14,9 +14,9 @@ from dwd.meta.core.control.commands import AskJob
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import RunningJob
-from tests.fakes.job_cluster import JobCluster
-from tests.fakes.virtual_time import run_mortally
-from tests.sampling import examples
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.fakes.virtual_time import run_mortally
+from tests.support.sampling import examples
 from tests.unit.meta.jobs.counting import Counting, all_pieces, pieces
 
 NODES = 4

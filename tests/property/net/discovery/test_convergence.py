@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from dwd.base.ids import NodeId
 from dwd.net.discovery.core.hints import LEADS_MAX, Hint, Hints
-from tests.fakes.discovery import Dweller, Places
-from tests.sampling import examples
+from tests.support.fakes.discovery import Dweller, Places
+from tests.support.sampling import examples
 
 OWN = NodeId(1)
 NODES_MAX = 6

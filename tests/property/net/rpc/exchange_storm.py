@@ -22,7 +22,7 @@ from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.tasks import Tasks
-from tests.fakes.carriers import Fault, FaultyEnd, MemoryWire
+from tests.support.fakes.carriers import Fault, FaultyEnd, MemoryWire
 
 SECONDS = 20.0
 ASKED_MAX = 60

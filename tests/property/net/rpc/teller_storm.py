@@ -15,7 +15,7 @@ from dwd.net.rpc.exchange.carrier import Carrier, Opened
 from dwd.net.rpc.exchange.core.outbox import PURPOSES
 from dwd.net.rpc.exchange.sender import OneWaySender, SenderLimits
 from dwd.runtime.tasks import Tasks
-from tests.fakes.carriers import Fault, FaultyEnd, MemoryWire
+from tests.support.fakes.carriers import Fault, FaultyEnd, MemoryWire
 
 SECONDS = 20.0
 TOLD_MAX = 120

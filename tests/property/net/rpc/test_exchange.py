@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tests.property.net.rpc.exchange_storm import survive
 from tests.property.net.rpc.exchange_world import OFTEN, STEPS, live, story_of
 from tests.property.net.rpc.teller_storm import tell
-from tests.sampling import examples, sample
+from tests.support.sampling import examples, sample
 
 NUMBERS = st.integers(0, 1_000)
 STORIES = st.lists(st.tuples(st.sampled_from(OFTEN * 4 + tuple(STEPS)), NUMBERS, NUMBERS), min_size=60, max_size=200)

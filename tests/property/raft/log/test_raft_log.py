@@ -20,9 +20,9 @@ from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.fakes.virtual_time import SeededRng
 from tests.property.raft.log.log_model import Change, Group, entry, position, state_after
-from tests.sampling import examples
+from tests.support.fakes.virtual_time import SeededRng
+from tests.support.sampling import examples
 
 DIRECTORY = Path("/data/log")
 OPTIONS = RaftLogOptions(segment_bytes=24 * KIB, budget_bytes=96 * KIB, cache_bytes=2 * KIB, batch_bytes=8 * KIB)

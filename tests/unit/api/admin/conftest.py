@@ -24,8 +24,8 @@ from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes.features import servicers_of
-from tests.fakes.meta_group import CLUSTER, ONE_SHARD
+from tests.support.fakes.features import servicers_of
+from tests.support.fakes.meta_group import CLUSTER, ONE_SHARD
 from tests.unit.node.rows import node_row
 
 CLOCK = SystemClock()

@@ -12,7 +12,7 @@ from dwd.base.ids import hex_id
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerState
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 from tests.unit.api.admin.conftest import AdminCluster, AdminNode
 
 IDLE_SECONDS = 3_600.0

@@ -16,8 +16,8 @@ from dwd.meta.core.control.commands import CreateUser
 from dwd.net.rpc.guard import calling
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import access_pb2 as pb
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.api.admin.settings.desk import operator
 
 NOBODY: Any = None

@@ -19,8 +19,8 @@ from dwd.features.runbooks.core.admin_port import Actor
 from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
-from tests.fakes.features import servicers_of
-from tests.fakes.rest import CLOCK, rest
+from tests.support.fakes.features import servicers_of
+from tests.support.fakes.rest import CLOCK, rest
 
 METHOD = "Admin/CreateUser"
 

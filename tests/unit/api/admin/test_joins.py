@@ -30,9 +30,9 @@ from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
-from tests.fakes.meta_group import CLUSTER
-from tests.fakes.meta_nodes import running, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_nodes import running, soon
+from tests.support.fakes.waiting import until
 from tests.unit.api.admin.conftest import CLOCK, CLOSED, AdminCluster, node_credential
 
 

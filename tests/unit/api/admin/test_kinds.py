@@ -22,9 +22,9 @@ from dwd.meta.core.control.backup_rules import Saved
 from dwd.net.keys import vault
 from dwd.pb.admin.v1.keys_pb2 import PutVaultKeyRequest
 from dwd.runtime import lazy
-from tests.fakes.dr_node import dr_node
-from tests.fakes.iam import admin_context
-from tests.fakes.object_node import object_node
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.iam import admin_context
+from tests.support.fakes.object_node import object_node
 
 
 def test_each_name_table_and_record_has_one_owner() -> None:

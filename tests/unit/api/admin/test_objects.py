@@ -13,7 +13,7 @@ from dwd.base.limits import CHUNK_BYTES
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.runtime.clock import SystemClock
-from tests.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.memory_objects import MemoryObjects
 
 CLOCK = SystemClock()
 

@@ -24,7 +24,7 @@ from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
 from dwd.net.pki.credentials import KeyRequest, request_certificate
 from dwd.net.pki.peers import Peer, PeerKind, parse_identity
-from tests.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_group import CLUSTER
 from tests.unit.api.admin.conftest import CLOCK
 
 DAY_MS = 86_400_000

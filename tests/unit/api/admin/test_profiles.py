@@ -15,7 +15,7 @@ from dwd.base.policy import Policy, Tier
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.pb.admin.v1 import profiles_pb2 as pb
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
 
 
 class Cluster:

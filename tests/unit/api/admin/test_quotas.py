@@ -13,7 +13,7 @@ from dwd.meta.core.control import quotas
 from dwd.meta.core.control.commands import Holder, Quota, UpdateNode
 from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.versions import OLDEST
-from tests.fakes.meta_nodes import CLOCK, running, soon
+from tests.support.fakes.meta_nodes import CLOCK, running, soon
 
 
 async def test_quota_waits_for_a_version_that_all_nodes_know(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ import pytest
 from dwd.api.admin.rpc import recovery
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
 from dwd.raft.quorum_loss.plan import GroupMember
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.api.admin.test_recovery_of_moved_nodes import ASKED, MEMBERS, Finder, context, report
 
 

@@ -17,8 +17,8 @@ from dwd.meta.core.control.rows import KeySource
 from dwd.meta.records import Records
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.clock import SystemClock
-from tests.fakes.meta_nodes import soon
-from tests.fakes.tier_node import ADMIN, DEPOT, TierNode, tier_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.tier_node import ADMIN, DEPOT, TierNode, tier_node
 from tests.unit.objects.bodies import BytesBody
 
 

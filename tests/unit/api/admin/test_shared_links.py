@@ -17,9 +17,9 @@ from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.dr_node import dr_node
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.unit.objects.bodies import ADMIN, BytesBody
 
 

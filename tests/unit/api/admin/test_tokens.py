@@ -25,7 +25,7 @@ from dwd.net.keys.api_tokens import id_of, is_word_of
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import calling
 from dwd.pb.admin.v1 import jobs_pb2 as pb
-from tests.fakes.meta_nodes import CLOCK, running, soon
+from tests.support.fakes.meta_nodes import CLOCK, running, soon
 
 UNUSED: Any = None
 PHOTOS = TokenScope(bucket="photos", prefix="in/", access=ScopeAccess.WRITE)

@@ -18,7 +18,7 @@ from dwd.meta.core.control.queries import GetAccessKey
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import new_keyring
-from tests.fakes.meta_nodes import running, soon
+from tests.support.fakes.meta_nodes import running, soon
 
 OLD = "u"
 """The user whom the twin begins with, no administrator."""

@@ -17,8 +17,8 @@ from dwd.base.work import Work
 from dwd.objects.core.content_validator import ContentValidator
 from dwd.pb.admin.v1 import validation_pb2 as pb
 from dwd.runtime.clock import SystemClock
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.objects.bodies import ADMIN
 
 NOBODY: Any = None

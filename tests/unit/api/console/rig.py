@@ -28,9 +28,9 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import admin_pb2 as pb
-from tests.fakes.features import servicers_of
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.rest import YEAR_MS, Answer, Rest, rest
+from tests.support.fakes.features import servicers_of
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.rest import YEAR_MS, Answer, Rest, rest
 
 IDLE_SECONDS = 1_800
 TEMPLATE = """

@@ -21,8 +21,8 @@ from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
 from dwd.pb.admin.v1.browsing_pb2 import DeleteListedObjectRequest, ListObjectVersionsRequest
 from dwd.pb.admin.v1.bucket_configuration_pb2 import BucketDocumentRequest
 from dwd.runtime.turns import in_turns
-from tests.fakes.iam import iam_world
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.iam import iam_world
+from tests.support.fakes.meta_nodes import soon
 
 OLD_RULE = Rule(id="old", old_form=True, filter=Filter(prefix=""), sweeps_markers=False, abort_days=3)
 FULL_RULE = Rule(

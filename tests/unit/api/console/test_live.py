@@ -14,7 +14,7 @@ from dwd.api.console.sessions import LIFE_SECONDS, SESSIONS_PER_PERSON_MAX
 from dwd.base.errors import Busy, PermissionDenied, Unavailable
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Interface, Request
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 from tests.unit.api.console.rig import IDLE_SECONDS, PAGE, Browser, Rig, event
 
 

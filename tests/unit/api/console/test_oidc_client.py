@@ -16,8 +16,8 @@ from dwd.api.admin.single_sign_on import SignOn, SignOnProvider
 from dwd.api.console.oidc_client import OidcClient, _describe_error
 from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
 from dwd.objects.iam import oidc
-from tests.fakes.iam import Provider
-from tests.fakes.meta_nodes import CLOCK
+from tests.support.fakes.iam import Provider
+from tests.support.fakes.meta_nodes import CLOCK
 
 
 class SigningIn(Provider):

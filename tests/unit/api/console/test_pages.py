@@ -49,8 +49,8 @@ from dwd.features.runbooks.library import shipped
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, heal_pb2, jobs_pb2, shards_pb2
-from tests.cli.samples import SampleNode
-from tests.fakes.manual_clock import ManualClock
+from tests.support.cli.samples import SampleNode
+from tests.support.fakes.manual_clock import ManualClock
 
 MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
 MODULES += bucket_rules, bucket_settings, policies, roles, users

@@ -16,7 +16,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.units import GIB
 from dwd.meta.core.control.rows import Role
 from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, jobs_pb2, metrics_pb2, topology_pb2
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 HOUR_MS = 3_600_000
 FRAME = Frame(Renderer(), [])

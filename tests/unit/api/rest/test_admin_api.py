@@ -26,8 +26,8 @@ from dwd.net.middleware.request import Request
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.core.content_validator import DOCUMENT_BYTES_MAX
 from dwd.pb.admin.v1 import jobs_pb2 as pb
-from tests.fakes.features import servicers_of
-from tests.fakes.rest import Answer, Rest, rest
+from tests.support.fakes.features import servicers_of
+from tests.support.fakes.rest import Answer, Rest, rest
 
 NOT_OFFERED = {
     "Admin/PutObject",  # /api/v1/blobs does these

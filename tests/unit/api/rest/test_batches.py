@@ -13,9 +13,9 @@ from dwd.api.rest.options import RestOptions
 from dwd.api.s3.exchange import Reply
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.values import Caller
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
-from tests.fakes.rest import Answer, rest
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.rest import Answer, rest
 
 PAGE = "/api/v1/blobs/photos"
 ANN = Caller(user="ann", access_key="A", admin=False)

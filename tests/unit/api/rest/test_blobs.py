@@ -16,7 +16,7 @@ from dwd.api.rest.blobs.batches import BLOB_BYTES_MAX, BODY_BYTES_MAX
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import GIB
 from dwd.meta.core.control.rows import TokenRole
-from tests.fakes.rest import Answer, Rest, rest
+from tests.support.fakes.rest import Answer, Rest, rest
 
 BLOB = "/api/v1/blobs/photos/a.txt"
 PAGE = "/api/v1/blobs/photos"

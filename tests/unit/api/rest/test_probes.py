@@ -10,7 +10,7 @@ from dwd.api.rest.options import RestOptions
 from dwd.api.rest.probes import region_probes
 from dwd.base.errors import Unavailable
 from dwd.runtime.observability.health import Health
-from tests.fakes.rest import Rest, rest
+from tests.support.fakes.rest import Rest, rest
 
 
 @pytest.fixture

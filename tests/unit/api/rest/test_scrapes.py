@@ -16,7 +16,7 @@ from dwd.base.errors import DeadlineExceeded
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import increments, metrics
 from dwd.runtime.observability.exposition import PIECE_LINES, Form
-from tests.fakes.rest import rest
+from tests.support.fakes.rest import rest
 
 OF_PROMETHEUS = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.2"
 

@@ -19,9 +19,9 @@ from dwd.meta.core.control.rows import Standing, TokenRole, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.net.http.proxies import Sender
 from dwd.raft.status import GroupStatus
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
-from tests.fakes.rest import CLOCK, MemoryTokens, Rest, rest
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.rest import CLOCK, MemoryTokens, Rest, rest
 
 PAGE = "/api/v1/blobs/photos"
 

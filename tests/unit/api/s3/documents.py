@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from lxml import etree
 
-from tests.fakes.gateway import Answer
+from tests.support.fakes.gateway import Answer
 
 
 def texts(answer: Answer, name: str) -> list[str]:

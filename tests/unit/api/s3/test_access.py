@@ -13,9 +13,9 @@ from lxml import etree
 from dwd.api.s3.options import GatewayOptions
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.objects.settings import CLASSIC_BUCKETS
-from tests.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 
 NOTHING_BLOCKED = b"<PublicAccessBlockConfiguration/>"
 

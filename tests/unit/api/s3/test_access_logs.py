@@ -16,11 +16,11 @@ from dwd.api.s3.core.access_lines import KIND, Access, LogTarget, Touched, encod
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.values import ListRequest, ObjectInfo
 from dwd.runtime.worker import Progress
-from tests.fakes.gateway import ALICE, Gateway, gateway
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_objects import MemoryObjects
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import ALICE, Gateway, gateway
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import object_node
 
 
 @pytest.fixture

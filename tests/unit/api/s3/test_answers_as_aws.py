@@ -9,8 +9,8 @@ from urllib.parse import quote
 import pytest
 
 from dwd.runtime.clock import SystemClock
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.memory_objects import MemoryObjects
 from tests.unit.api.s3.documents import text, texts
 
 

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from dwd.runtime.observability import refusals
-from tests.fakes.gateway import Gateway, gateway
+from tests.support.fakes.gateway import Gateway, gateway
 
 BOMB = "".join(f'<!ENTITY a{n} "{f"&a{n - 1};" * 10}">' for n in range(1, 10))
 

@@ -19,10 +19,10 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.base.units import GIB
 from dwd.meta.core.control.commands import CreateUser
 from dwd.runtime.clock import SystemClock
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
 from tests.s3.streaming import streaming_put
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.api.s3.documents import text, texts
 from tests.unit.api.s3.test_answers_as_aws import begun, told
 from tests.unit.api.s3.test_lifecycle import configuration, rule

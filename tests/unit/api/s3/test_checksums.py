@@ -13,10 +13,10 @@ from dwd.objects import checksum_support
 from dwd.objects.core.checksums import checksum_text, parse_checksum, unwrapped
 from dwd.objects.s3protocol.checksums import HEADER_OF
 from dwd.objects.values import Checksum, ChecksumKind
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.memory_rules import checksum
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.memory_rules import checksum
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.api.s3.documents import text
 
 DATA = bytes(range(256)) * 80

@@ -12,9 +12,9 @@ from contextlib import ExitStack, asynccontextmanager
 from dwd.api.s3.options import GatewayOptions
 from dwd.net.http.limiter import ConnectionLimits
 from dwd.runtime.descriptors import RESERVED
-from tests.descriptors import no_descriptors_left
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.waiting import until
+from tests.support.descriptors import no_descriptors_left
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.waiting import until
 from tests.unit.api.s3.test_server import Gated
 
 HALF = b"GET /bkt/k HTTP/1.1\r\nHost: x\r\nX-Half: "

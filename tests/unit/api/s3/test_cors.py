@@ -9,7 +9,7 @@ import pytest
 from dwd.api.s3.core.cors import CorsRule, allowing_headers, decode_rules, encode_rules, read_rules, rules_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
-from tests.fakes.gateway import Gateway, gateway
+from tests.support.fakes.gateway import Gateway, gateway
 
 RULES = (
     CorsRule(rule_id="a", origins=("https://*.example.org", "http://one"), methods=("GET", "PUT"), headers=("x-*",)),

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 import pytest
 
 from dwd.net.http import drain
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.waiting import until
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.waiting import until
 
 PATIENT = 60.0
 

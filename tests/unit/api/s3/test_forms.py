@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, FormReader, boundary_of
 from dwd.api.s3.core.post_policy import SizeRange, check_policy, read_form_claim
 from dwd.base.errors import DwError, InvalidArgument
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
 
 NOW_MS = 1_700_000_000_000
 FORM_TYPE = {"content-type": "multipart/form-data; boundary=XyZ"}

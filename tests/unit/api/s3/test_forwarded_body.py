@@ -12,7 +12,7 @@ from dwd.api.s3.rpc.forwarding import _ForwardedBody
 from dwd.base.errors import InvalidArgument
 from dwd.pb.federation.v1.forwarding_pb2 import ForwardedRequest
 from dwd.runtime.config.sections import Limits
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.virtual_time import run_mortally
 
 
 def test_body_may_pause_for_the_longest_idle_setting_but_not_for_ever():

@@ -12,10 +12,10 @@ from dwd.net.keys.data_keys import new_named_key
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.gateway import gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
-from tests.fakes.regions import BUCKET, USER, federation
+from tests.support.fakes.gateway import gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
+from tests.support.fakes.regions import BUCKET, USER, federation
 from tests.unit.api.s3.test_access import Door, door, text
 from tests.unit.api.s3.test_encryption import MINE, SSE, named
 from tests.unit.api.s3.test_forms import FORM_TYPE, form

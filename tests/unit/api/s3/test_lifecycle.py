@@ -13,9 +13,9 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.core.lifecycle_rules import Rules, SmallObjects, decode_rules, encode_rules
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 FILTERS = (
     "<Filter></Filter>",

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.locations import object_path, object_url, redirect_url
-from tests.fakes.gateway import gateway
+from tests.support.fakes.gateway import gateway
 from tests.unit.api.s3.documents import text
 from tests.unit.api.s3.test_post_object import post, signed
 

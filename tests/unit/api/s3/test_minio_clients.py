@@ -14,10 +14,10 @@ from dwd.base.admission import Admission
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.objects.settings import MINIO_COMPATIBLE
-from tests.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.iam import admin_context
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.iam import admin_context
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 
 
 @pytest.fixture

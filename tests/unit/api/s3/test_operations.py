@@ -14,8 +14,8 @@ from lxml import etree
 from dwd.api.s3.options import GatewayOptions
 from dwd.objects.values import UploadPage
 from dwd.runtime.clock import SystemClock
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.memory_objects import MemoryObjects
 from tests.unit.api.s3.documents import text, texts
 
 

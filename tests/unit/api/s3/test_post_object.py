@@ -16,9 +16,9 @@ from botocore.credentials import Credentials
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.core.control.commands import CreateUser
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.api.s3.test_forms import form
 
 HEAD = (

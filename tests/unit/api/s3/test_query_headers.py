@@ -9,7 +9,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from dwd.api.s3.core.access_lines import _quoted
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY
 from tests.unit.api.s3.test_access import Door, door, text
 
 __all__ = ["door"]

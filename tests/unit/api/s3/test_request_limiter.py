@@ -13,9 +13,9 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.net.http import transfer
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.transfer import RateCredit, Transfer
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.rest import rest
-from tests.fakes.waiting import until
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.rest import rest
+from tests.support.fakes.waiting import until
 
 LARGE = b"x" * (request_limiter.SMALL_BYTES + 1)
 BeginUpload = Callable[[Gateway, bytes], Awaitable[Gateway]]

@@ -16,9 +16,9 @@ from dwd.api.admin import users
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.keys.keyring import new_keyring
 from dwd.objects.credentials import ControlCredentials
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 BODY = b"x" * 20_000
 

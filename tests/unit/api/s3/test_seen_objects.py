@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from dwd.meta.core.control.commands import CreateUser
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.api.s3.documents import text, texts
 
 LONG_AGO = "Thu, 01 Jan 2015 00:00:00 GMT"

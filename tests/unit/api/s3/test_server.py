@@ -22,9 +22,9 @@ from dwd.objects.access.actions import Action
 from dwd.objects.values import BucketInfo, Caller, ObjectInfo
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
-from tests.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.memory_objects import MemoryObjects
-from tests.fakes.waiting import until
+from tests.support.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.waiting import until
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from dwd.base.policy import Tier
 from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import of_tier
 from dwd.base.validation.rates import Rate
-from tests.fakes.gateway import gateway
-from tests.fakes.rest import rest
+from tests.support.fakes.gateway import gateway
+from tests.support.fakes.rest import rest
 
 
 def totals(meter: SloMeter) -> dict[str, int]:

@@ -17,7 +17,7 @@ from dwd.api.s3.core.sigv2 import is_query_signed, query_string_to_sign, read_qu
 from dwd.base.errors import DwError
 from dwd.node.config.settings import Settings
 from dwd.node.serving.gateway_options import gateway_options
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
 from tests.unit.api.s3.test_post_object import post
 
 

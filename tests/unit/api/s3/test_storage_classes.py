@@ -10,9 +10,9 @@ import pytest
 
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.shard.queries import BucketBlocks
-from tests.fakes.gateway import Gateway, gateway
-from tests.fakes.meta_nodes import SHARD, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.gateway import Gateway, gateway
+from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 
 GLACIER, IA = {"x-amz-storage-class": "GLACIER"}, {"x-amz-storage-class": "STANDARD_IA"}
 LARGE = b"x" * 20_000

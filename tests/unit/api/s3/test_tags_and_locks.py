@@ -12,9 +12,9 @@ from dwd.api.s3.core.object_lock import read_retention, retention_document
 from dwd.base.versions import Lock
 from dwd.base.work import finish
 from dwd.meta.core.control.commands import CreateUser
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 LOCKED = {"x-amz-bucket-object-lock-enabled": "true"}
 FAR = "2140-01-01T00:00:00.000Z"

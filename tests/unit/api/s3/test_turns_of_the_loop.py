@@ -9,9 +9,9 @@ import pytest
 
 from dwd.objects.values import Caller, ListPage, ListRequest, ObjectHeaders, ObjectInfo
 from dwd.runtime.clock import SystemClock
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.loop_watch import in_short_turns
-from tests.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.loop_watch import in_short_turns
+from tests.support.fakes.memory_objects import MemoryObjects
 
 MIB = 1024 * 1024
 CHUNKED = {

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from dwd.meta.core.control.commands import CreateUser
-from tests.fakes.gateway import Answer, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 SUSPENDED = ENABLED.replace(b"Enabled", b"Suspended")

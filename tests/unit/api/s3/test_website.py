@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 from yarl import URL
 
-from tests.fakes.iam import OK, World, iam_world, policy
+from tests.support.fakes.iam import OK, World, iam_world, policy
 
 HOST = "one.web.example"
 SITE = {

@@ -21,7 +21,7 @@ from dwd.blocks.devices.volumes.compaction import compact, sparse_volume
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.memory_blocks import CLUSTER, MemoryCluster, SeededRng
+from tests.support.fakes.memory_blocks import CLUSTER, MemoryCluster, SeededRng
 
 DATA = os.urandom(200_000)
 

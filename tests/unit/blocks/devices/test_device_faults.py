@@ -27,8 +27,8 @@ from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.faulty_files import FaultyFiles
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_blocks import CLUSTER, SeededRng
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_blocks import CLUSTER, SeededRng
 from tests.unit.blocks.devices.test_device import fragment, key
 
 SMALL = os.urandom(70_000)

@@ -12,7 +12,7 @@ from dwd.base.errors import StorageFailed
 from dwd.base.ids import BlockId, NodeId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import FragmentIndex, Place, VolumeUse
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 
 JOURNAL = b"j" * 16
 

@@ -34,7 +34,7 @@ from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import BlockPageAnswer, FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.clock import SystemClock
-from tests.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 from tests.unit.blocks.devices.test_device import fragment, key, only_device
 
 

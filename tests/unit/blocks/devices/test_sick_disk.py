@@ -17,8 +17,8 @@ from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.devices.volume_workers import CompactionWorker, IndexWorker
 from dwd.blocks.healing.gc import GcOptions, GcWorker
 from dwd.runtime.tasks import Tasks
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
 
 NODE = NodeId(1)
 

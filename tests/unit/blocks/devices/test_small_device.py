@@ -30,8 +30,8 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.fakes.memory_blocks import CLUSTER, SeededRng
-from tests.fakes.small_files import SmallFiles
+from tests.support.fakes.memory_blocks import CLUSTER, SeededRng
+from tests.support.fakes.small_files import SmallFiles
 
 FRAGMENT_BYTES = 1_500_000
 """Of an object of 6 MB under rs-4-2."""

@@ -24,10 +24,10 @@ from dwd.blocks.reader import locations
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.shard.queries import Holding, HoldingsAnswer
 from dwd.runtime.passes import Passes
-from tests.fakes.block_walker import NobodyAsked
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
-from tests.fakes.memory_rebuilds import MemoryRebuilds
+from tests.support.fakes.block_walker import NobodyAsked
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.memory_rebuilds import MemoryRebuilds
 
 OWNER, DATA = Owner(bucket="b", key="k"), os.urandom(140_000)
 

@@ -37,9 +37,9 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
-from tests.fakes.memory_rebuilds import MemoryRebuilds
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.memory_rebuilds import MemoryRebuilds
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(300_001)

@@ -25,8 +25,8 @@ from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AdvanceBlocks, PutObject
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.versions import NEWEST
-from tests.fakes.memory_blocks import MemoryCluster, MemoryTopology, NodeTopology
-from tests.fakes.meta_group import EPOCH_MS, Group
+from tests.support.fakes.memory_blocks import MemoryCluster, MemoryTopology, NodeTopology
+from tests.support.fakes.meta_group import EPOCH_MS, Group
 
 SCHEMES = ("rs-4-2", "replica-3", "none", "rs-6-3")
 

@@ -12,9 +12,9 @@ from dwd.blocks.healing import walker
 from dwd.blocks.healing.counts import HealthCounts
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.worker import Progress
-from tests.fakes.block_walker import counting_walker
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.block_walker import counting_walker
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
 
 
 class StillClock:

@@ -16,9 +16,9 @@ from dwd.blocks.healing import walker
 from dwd.blocks.healing.counts import HealthCounts
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.runtime.worker import Progress
-from tests.fakes.block_walker import counting_walker
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.block_walker import counting_walker
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
 
 OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(200_001)

@@ -24,8 +24,8 @@ from dwd.blocks.reader import locations
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import CatalogueOwner, MemoryCatalogue
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import CatalogueOwner, MemoryCatalogue
 
 NODE = NodeId(1)
 

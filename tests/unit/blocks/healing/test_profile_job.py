@@ -34,8 +34,8 @@ from dwd.meta.core.shard.commands import (
 from dwd.meta.core.shard.queries import BlockPage, GcPage, GetObject
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.meta_group import Group
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.meta_group import Group
 
 BIG = os.urandom(140_000)
 LATE = Stamp(1 << 62)

@@ -20,9 +20,9 @@ from dwd.meta.core.shard.answer import answer
 from dwd.meta.core.shard.commands import CopyInsideShard, PutObject
 from dwd.meta.core.shard.queries import BlockPage, GetObject
 from dwd.runtime.budget import ByteBudget
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.support.jobs.harness import Scenario, survive
 
 SHARDS = (GroupId(1), GroupId(2))
 OLD, NEW = "rs-4-2", "rs-2-1"

@@ -20,8 +20,8 @@ from dwd.blocks.healing.repair_log import RepairFilter, RepairState
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
 from dwd.runtime.worker import Progress
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import CatalogueOwner
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import CatalogueOwner
 from tests.unit.blocks.healing.test_context import BIG, NODE, Heal, LaterClock
 
 

@@ -20,8 +20,8 @@ from dwd.blocks.reader import locations
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import LeaseLost
-from tests.fakes.memory_blocks import MemoryCluster
-from tests.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.memory_blocks import MemoryCluster
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
 
 OWNER = Owner(bucket="b", key="k")
 GROUP = GroupId(1)

@@ -10,7 +10,7 @@ from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
 from dwd.blocks.devices import pacing
 from dwd.blocks.devices.pacing import FLOOR_BYTES, Pacing
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 CEILING = 200 * MIB
 ONE = DeviceId(1)

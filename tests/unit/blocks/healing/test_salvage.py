@@ -14,8 +14,8 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.salvage import Salvager
 from dwd.blocks.reader import locations
 from dwd.meta.core.shard.rows import OwnedBlock
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
 
 NODE = NodeId(1)
 

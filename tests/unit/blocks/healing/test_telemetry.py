@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.blocks.healing import telemetry
 from dwd.blocks.healing.core.needs import Urgency
 from dwd.blocks.healing.counts import Amount, WalkCounts
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 def test_progress_counts_from_the_most_that_was_left_of_each_rebuild_and_not_moves() -> None:

@@ -17,9 +17,9 @@ from dwd.blocks.healing.verify_job import VerifyKind
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import BlockPage, GetCounts
 from dwd.meta.core.shard.rows import ShardCounts
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
-from tests.fakes.solo_job import SoloJob, carry_out
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.solo_job import SoloJob, carry_out
 
 HERE = NodeId(1)
 

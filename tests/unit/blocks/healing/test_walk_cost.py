@@ -11,8 +11,8 @@ from dwd.blocks.healing.presence import Presence
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.passes import PassDirectory, Passes
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
-from tests.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.support.fakes.memory_catalogue import MemoryCatalogue
 
 ROWS, PAGE = 200, 4
 

@@ -11,7 +11,7 @@ from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice, pack_slots
 from dwd.blocks.placement.core.movement import Load, Losses, Movement
 from dwd.blocks.placement.core.profiles import parse_profile
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 MIB = 1 << 20
 

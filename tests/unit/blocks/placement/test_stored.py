@@ -8,9 +8,9 @@ from dwd.base.policy import Policy
 from dwd.blocks.placement.policies import predict_conversions
 from dwd.blocks.placement.stored import read_loads, single_copy_buckets, stored_by_profile
 from dwd.meta.core.shard.commands import PutObject
-from tests.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.objects.bodies import ADMIN
 
 

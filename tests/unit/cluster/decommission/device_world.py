@@ -42,7 +42,7 @@ from dwd.meta.core.shard.commands import PutObject, UpdateBlock
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.jobs.kinds import JobKind
 from dwd.node.blocks.control_topology import ControlTopology
-from tests.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.job_cluster import JobCluster, JobNode
 
 NOBODY = NodeId(0)
 SHARDS = (GroupId(1), GroupId(2))

@@ -12,8 +12,8 @@ from dwd.cluster.decommission import device_drain
 from dwd.meta.core.control.commands import ApplyLayout, AskJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState
-from tests.fakes.job_cluster import JobCluster
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.cluster.decommission.device_world import PARTITIONS, device_on, kinds, named, world_of
 
 LEAVING, NODES = 4, 4

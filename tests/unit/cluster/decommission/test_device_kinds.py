@@ -17,8 +17,8 @@ from dwd.meta.core.control.commands import ApplyLayout, AskJob, SetDeviceDrainin
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState
 from dwd.meta.jobs.kinds import JobKind
-from tests.fakes.job_cluster import JobCluster
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.cluster.decommission.device_world import (
     PARTITIONS,
     DeviceWorld,

@@ -8,7 +8,7 @@ from dwd.base.policy import Goal, Policy
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.cluster.decommission.core.goals import goals_lost
 from dwd.cluster.decommission.device_drain import DeviceDrainKind
-from tests.fakes.job_cluster import JobCluster
+from tests.support.fakes.job_cluster import JobCluster
 from tests.unit.cluster.survival.site import Site, SiteSurvey, kinds, virtual
 
 ZONES = ("a", "b", "a", "b", "a", "c")

@@ -8,8 +8,8 @@ from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.meta.core.control.commands import SetNodeStanding
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import Liveness, NodeStanding
-from tests.fakes.job_cluster import JobCluster
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.cluster.decommission.world import kinds, row_of, world_of
 
 LEAVING, SUCCESSOR = 5, 6

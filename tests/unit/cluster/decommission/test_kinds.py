@@ -15,8 +15,8 @@ from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
 from dwd.meta.core.pins import Pin, encode_pin, setting_of
 from dwd.meta.jobs.kinds import JobKind
 from dwd.raft.core.types import MemberRole
-from tests.fakes.job_cluster import JobCluster
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.cluster.decommission.world import World, WorldSurvey, kinds, row_of, world_of
 
 DRAINING = NodeStanding.DRAINING

@@ -25,7 +25,7 @@ from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStand
 from dwd.meta.jobs.kinds import JobKind
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from tests.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.job_cluster import JobCluster, JobNode
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from dwd.meta.core.control.events import table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.raft.host.leadership import NO_NODE, Election, Leadership
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import members, node_row, topology
 
 HERE, THERE = NodeId(1), NodeId(2)

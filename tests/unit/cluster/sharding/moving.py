@@ -16,7 +16,7 @@ from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.membership import LeaderView, next_step, wanted
 from dwd.raft.core.configure import changed
 from dwd.raft.core.types import ConfigurationChange, Member, MemberRole
-from tests.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.unit.cluster.sharding.world import EVEN, voters
 
 SHARD, OTHER = GroupId(1), GroupId(2)

@@ -12,7 +12,7 @@ from dwd.cluster.sharding.core.decisions import Action, Hold
 from dwd.cluster.sharding.core.facts import Load
 from dwd.cluster.sharding.core.keys import KeyLoad
 from dwd.cluster.sharding.core.rules import rules_of
-from tests.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.manual_clock import EPOCH_MS
 from tests.unit.cluster.sharding.world import EVEN, KEYS, World, nodes_in, shard, shards, with_hot_key
 
 DAY_MS = 86_400_000

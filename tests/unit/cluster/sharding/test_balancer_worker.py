@@ -27,8 +27,8 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.jobs.store import JobStore
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
 
 SHARD = GroupId(1)
 

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.json_form import from_json, to_json
 from dwd.cluster.sharding.core.forecast import HORIZON, Forecaster, Seasons
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 MINUTE_MS, DAY = 60_000, 1_440
 

@@ -17,9 +17,9 @@ from dwd.meta.core.control.commands import AskJob, SetSetting
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import JobPlan
-from tests.fakes.job_cluster import JobCluster
-from tests.fakes.virtual_time import run_mortally
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.fakes.virtual_time import run_mortally
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.cluster.sharding.moving import SHARD, LateGroups
 
 MOVE = {"shard": "1", "from": "n1", "to": "n4"}

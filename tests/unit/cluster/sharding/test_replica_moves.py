@@ -11,7 +11,7 @@ from dwd.cluster.sharding.core.replica_moves import next_move
 from dwd.meta.core import pins
 from dwd.meta.core.absences import AbsenceKind, Notice, announcement
 from dwd.meta.core.control.rows import Liveness, SettingRow
-from tests.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.manual_clock import EPOCH_MS
 from tests.unit.cluster.sharding.world import World, nodes_in, shards
 
 FIVE = (1, 2, 3, 4, 5)

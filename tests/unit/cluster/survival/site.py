@@ -41,8 +41,8 @@ from dwd.meta.jobs.kinds import JobKind
 from dwd.meta.jobs.store import JobStore
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.raft.core.types import Configuration, Member, MemberRole
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.virtual_time import run_mortally
 
 T = TypeVar("T")
 

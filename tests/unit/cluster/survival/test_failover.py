@@ -19,8 +19,8 @@ from dwd.meta.core.control.commands import AskJob, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
-from tests.fakes.job_cluster import JobCluster
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.cluster.survival.site import (
     HAND_OVER_SECONDS,
     THREE_ZONES,

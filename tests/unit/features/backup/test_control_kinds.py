@@ -15,7 +15,7 @@ import dwd
 from dwd.features.alerting.engine import store
 from dwd.features.backup.saved_kinds import collect_record_rules, collect_table_rules
 from dwd.features.intrusion.store import ALLOWED
-from tests.fakes.dr_node import dr_node
+from tests.support.fakes.dr_node import dr_node
 
 ROOT = Path(dwd.__file__).parent
 USES = re.compile(r"\b(?:Sealed)?Records(?:\[\w+\])?\(|\bSetRecord\(|\.records\(")

@@ -19,7 +19,7 @@ from dwd.features.upgrade.core.values import UPGRADES
 from dwd.features.upgrade.feature import FEATURE as UPGRADE
 from dwd.objects import deleted_keys
 from dwd.runtime.config.paths import Paths
-from tests.fakes.features import FakeContext
+from tests.support.fakes.features import FakeContext
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import BoxKind
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.net.pki.rewrap import Rewrapper
-from tests.fakes.dr_node import DrNode, dr_node
+from tests.support.fakes.dr_node import DrNode, dr_node
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

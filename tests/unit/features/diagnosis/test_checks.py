@@ -31,8 +31,8 @@ from dwd.features.sql.core.frames import Protection
 from dwd.features.upgrade.doctor import Upgrade
 from dwd.meta.copy_status import CopyStatus
 from dwd.regions.failover.core.inventory import Finding
-from tests.fakes.doctor import CHECKS, examine
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.doctor import CHECKS, examine
+from tests.support.fakes.manual_clock import ManualClock
 
 NOW = 1_000 * DAY_MS
 HOUR = DAY_MS // 24

@@ -21,7 +21,7 @@ from dwd.features.diagnosis.installation import Examiner, Probes
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.installation import Installation
-from tests.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_group import CLUSTER
 
 
 class SlowClock:

@@ -19,9 +19,9 @@ from dwd.features.drills.scenarios.restores import judge_canaries
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.runtime.clock import SystemRng
-from tests.fakes.dr_node import dr_node
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.waiting import until
 
 
 @pytest.mark.parametrize("wrong", [None, b"", content(3), content(SLOTS + 3)[:-1], content(SLOTS + 4)])

@@ -16,7 +16,7 @@ from dwd.features.drills.scenarios.region_failover import (
     Client,
     meanwhile,
 )
-from tests.fakes.virtual_time import VirtualClock, run_virtually
+from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
 CONFIGURATION = Path(__file__).parents[4] / "deploy/haproxy/regions.cfg"
 

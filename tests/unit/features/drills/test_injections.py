@@ -12,9 +12,9 @@ from dwd.base.ids import JobId
 from dwd.features.drills.injections import Injection, injections, undo
 from dwd.meta.core.control.job_rows import JobState
 from dwd.regions.failover.kinds import failover_kinds
-from tests.fakes.dr_node import dr_node
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import federation
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import federation
 
 
 async def test_clients_are_moved_back_only_when_the_drill_moved_them(
@@ -22,7 +22,7 @@ async def test_clients_are_moved_back_only_when_the_drill_moved_them(
 ) -> None:
     async with federation(tmp_path, "eu", "us") as world:
         us, drill = world.sites[1], JobId(1)
-        monkeypatch.setattr("tests.fakes.dr_node.object_node", lambda *_, **__: nullcontext(us.node))
+        monkeypatch.setattr("tests.support.fakes.dr_node.object_node", lambda *_, **__: nullcontext(us.node))
         async with dr_node(tmp_path, lambda _: failover_kinds(us.parts.failover)) as node:
 
             async def undone() -> bool:

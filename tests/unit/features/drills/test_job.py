@@ -33,9 +33,9 @@ from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.slo_counters.commands import MINUTE, AddTallies, TallyCell
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.records import Records
-from tests.fakes.dr_node import DrNode, dr_node
-from tests.fakes.meta_nodes import add_node, soon
-from tests.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.fakes.dr_node import DrNode, dr_node
+from tests.support.fakes.meta_nodes import add_node, soon
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
 LIVE = {"scenario": "node-loss", "node": "n2"}
 

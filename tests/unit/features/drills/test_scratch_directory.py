@@ -10,7 +10,7 @@ from pathlib import Path
 
 from dwd.features.drills.scratch.directory import left_over
 from dwd.features.drills.scratch.reaper import MARK
-from tests.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
 OWNER = """
 import asyncio, pathlib, sys

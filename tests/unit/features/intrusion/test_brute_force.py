@@ -10,7 +10,7 @@ from dwd.features.intrusion.core.lockouts import GUESSERS_MAX, Allowance
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED
 from dwd.features.intrusion.middleware import UNKNOWN_KEY
 from dwd.net.middleware.request import Interface, Request
-from tests.fakes.intrusion import HOME, WRONG, Watched, knock
+from tests.support.fakes.intrusion import HOME, WRONG, Watched, knock
 
 AWAY = "203.0.113.7"
 

@@ -14,7 +14,7 @@ from dwd.features.intrusion.core.directory import FORGET_MS, NETWORKS_MAX
 from dwd.features.intrusion.core.windows import CELLS_MAX, Counts, Members
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED
 from dwd.net.middleware.request import SAMPLE_BYTES, Effect, Interface, Request
-from tests.fakes.intrusion import HOME, Watched
+from tests.support.fakes.intrusion import HOME, Watched
 
 AWAY = "203.0.113.7"
 NOISE = random.Random(1).randbytes(SAMPLE_BYTES)

@@ -25,9 +25,9 @@ from dwd.meta.core.versions import NEWEST
 from dwd.meta.records import Records
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Interface, Request
-from tests.fakes.intrusion import WRONG, knock
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.support.fakes.intrusion import WRONG, knock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
 
 AWAY = "203.0.113.7"
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.history_node import HistoryNode
+from tests.support.fakes.history_node import HistoryNode
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from dwd.features.metrics import evaluation, recent
 from dwd.features.metrics.promql import promql
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Combine, Match, Matcher, Query, Read, Span
-from tests.fakes.history_node import HistoryNode
+from tests.support.fakes.history_node import HistoryNode
 
 
 async def test_gauge_is_read_live_when_the_query_is_about_now(node: HistoryNode) -> None:

@@ -17,7 +17,7 @@ from dwd.features.metrics.local import RANGES_AT_ONCE
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import NOW, Answer, Combine, Query, Read, Span
-from tests.fakes.history_node import HistoryNode
+from tests.support.fakes.history_node import HistoryNode
 
 NAMES = {NodeId(number): f"n{number}" for number in (1, 2, 3)}
 NO_CONTEXT: Any = None

@@ -7,7 +7,7 @@ import pytest
 
 from dwd.features.metrics import local
 from dwd.runtime.observability.query import Query, Read, Span
-from tests.fakes.history_node import HistoryNode
+from tests.support.fakes.history_node import HistoryNode
 
 DAY = 86_400
 EACH_SLOT = Query(metric="requests", read=Read.INCREASE)

@@ -12,7 +12,7 @@ from dwd.features.metrics.columns import COUNT, MEAN
 from dwd.features.metrics.local import STEP
 from dwd.features.metrics.recent import Recent, Stretch
 from dwd.runtime.observability.query import Query, Read
-from tests.fakes.history_node import HistoryNode
+from tests.support.fakes.history_node import HistoryNode
 
 
 @pytest.mark.parametrize("seed", range(5))

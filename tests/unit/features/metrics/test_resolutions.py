@@ -13,7 +13,7 @@ from dwd.base.errors import Corrupt
 from dwd.features.metrics.codec import pack_chunk, unpack_chunk, unpack_samples
 from dwd.features.metrics.columns import GAP, Chunk
 from dwd.runtime.observability.query import Query, Read, Span
-from tests.fakes.history_node import HistoryNode
+from tests.support.fakes.history_node import HistoryNode
 
 HOUR, DAY = 3_600, 86_400
 GOLDEN = Path(__file__).parent / "testdata"

@@ -32,9 +32,9 @@ from dwd.node.object_workers import webhooks
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
-from tests.fakes.dr_node import DrNode, dr_node
-from tests.fakes.features import FakeContext
-from tests.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.dr_node import DrNode, dr_node
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.meta_nodes import CLOCK, soon
 
 PEOPLE = {"ann": Role.ADMIN, "bob": Role.ADMIN, "cat": Role.ADMIN, "otto": Role.OPERATOR, "ida": Role.AUDITOR}
 

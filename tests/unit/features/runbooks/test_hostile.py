@@ -21,8 +21,8 @@ from dwd.meta.core.control.job_rows import JobWish
 from dwd.net.middleware.request import Audit, Request
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
-from tests.fakes.meta_nodes import soon
-from tests.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 from tests.unit.features.runbooks.harness import Chore, Harness, mark, open_harness, order
 
 UNDO = f"undo: [{mark('undone')}]"

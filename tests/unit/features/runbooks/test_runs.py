@@ -31,8 +31,8 @@ from dwd.meta.jobs.kinds import LeaseLost
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.objects.service import ObjectService
 from dwd.pb.admin.v1 import jobs_pb2, tokens_pb2
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import USER
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import USER
 from tests.unit.features.runbooks.harness import Harness, mark, open_harness, order
 
 FAIL = "{id: bad, check: Jobs/ListJobs, expect: false}"

@@ -20,9 +20,9 @@ from dwd.meta.core.control.commands import SetSetting
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.worker import Progress
 from dwd.testing.faulty_files import FaultyFiles
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 
 
 def at(text: str) -> int:

@@ -13,7 +13,7 @@ from dwd.base.slo.objectives import APPLIED_MAX, Indicator, Objective, RequestCl
 from dwd.base.units import MIB
 from dwd.features.slo.core.openslo import read_objectives
 from dwd.meta.core.control.commands import CreateBucket
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.slo.site import Site
 
 SHIPPED = Path(__file__).parents[4] / "deploy" / "slo.yaml"

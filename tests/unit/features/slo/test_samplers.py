@@ -17,7 +17,7 @@ from dwd.features.slo.samplers import Samplers
 from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.replication.rows import Backlog
-from tests.fakes.meta_nodes import add_node, soon
+from tests.support.fakes.meta_nodes import add_node, soon
 from tests.unit.features.slo.site import Site
 
 EXPOSURE = Objective(name="e", indicator=Indicator.EXPOSURE, target=0.99)

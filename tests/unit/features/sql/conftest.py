@@ -1,3 +1,3 @@
-from tests.fakes.sql_worker import sql
+from tests.support.fakes.sql_worker import sql
 
 __all__ = ["sql"]

@@ -24,9 +24,9 @@ from dwd.features.sql.service import queries, unsent
 from dwd.meta.core.control.rows import Standing, TokenRole
 from dwd.net.middleware.request import Effect
 from dwd.objects.access.token_scopes import Need
-from tests.fakes.rest import CLOCK, Answer, MemoryTokens, Rest, rest
-from tests.fakes.sql_service import Node
-from tests.fakes.waiting import until
+from tests.support.fakes.rest import CLOCK, Answer, MemoryTokens, Rest, rest
+from tests.support.fakes.sql_service import Node
+from tests.support.fakes.waiting import until
 
 FIVE = (b"[1]\n[2]\n[3]\n", b'["4\\n"]\n[5.10]\n')
 

@@ -12,7 +12,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.base.releases import Release
 from dwd.features.upgrade.hook import HookSwitcher
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 NEW = Release(2, 0, 0)
 CLOCK = ManualClock()

@@ -11,7 +11,7 @@ import pytest
 from dwd.base.releases import Release
 from dwd.features.upgrade.core.values import ROLLBACK, Phase
 from dwd.meta.core.control.rows import NodeRow
-from tests.fakes.upgrade_site import OLD, Site
+from tests.support.fakes.upgrade_site import OLD, Site
 from tests.unit.features.upgrade.test_roll import is_at, virtually
 
 

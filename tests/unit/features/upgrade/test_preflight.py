@@ -29,7 +29,7 @@ from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpe
 from dwd.meta.core.control.job_rows import JobPlan
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.core.control.slo_counters.commands import TallySum
-from tests.fakes.dr_node import dr_node
+from tests.support.fakes.dr_node import dr_node
 from tests.unit.cluster.survival.site import site, virtual
 
 FIRST, SECOND = Series(name="1.0", follows="", version=17), Series(name="1.1", follows="1.0", version=18)

@@ -39,8 +39,8 @@ from dwd.regions.replication.messages import Offer
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.pacing import PACE_FULL
 from dwd.runtime.tasks import Tasks
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import Site, World, federation
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import Site, World, federation
 
 TARGET = "1.2.0"
 LADDER = [0, 5, 10, 25, 50, 75, 100]

@@ -21,8 +21,8 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
 from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.slo_counters.commands import TallySum
-from tests.fakes.upgrade_site import FIRST, NEW, OLD, Flaws, Site
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.upgrade_site import FIRST, NEW, OLD, Flaws, Site
+from tests.support.fakes.virtual_time import run_mortally
 
 BURNING = Burn(
     objective=Objective(name="availability", indicator=Indicator.AVAILABILITY, target=0.999),

@@ -23,7 +23,7 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, St
 from dwd.features.upgrade.post_upgrade import TRIES_MAX
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import NodeRow, Role
-from tests.fakes.upgrade_site import CATCH_UP_SECONDS, FIRST, NEW, OLD, START_SECONDS, Site
+from tests.support.fakes.upgrade_site import CATCH_UP_SECONDS, FIRST, NEW, OLD, START_SECONDS, Site
 from tests.unit.features.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
 
 __all__ = ["impatient"]

@@ -16,10 +16,10 @@ from dwd.features.upgrade.core.values import ROLLBACK, Phase
 from dwd.meta.core.apply import Command
 from dwd.meta.core.control.commands import CreateJob, LeaseJob
 from dwd.meta.core.control.job_rows import JobState
-from tests.fakes.job_cluster import JobNode
-from tests.fakes.upgrade_site import FIRST, OLD, Flaws, Site
-from tests.fakes.virtual_time import run_mortally
-from tests.job_harness.harness import AFTERMATH_SECONDS, PAUSE_SECONDS
+from tests.support.fakes.job_cluster import JobNode
+from tests.support.fakes.upgrade_site import FIRST, OLD, Flaws, Site
+from tests.support.fakes.virtual_time import run_mortally
+from tests.support.jobs.harness import AFTERMATH_SECONDS, PAUSE_SECONDS
 
 HARMS = [(what, when) for what in ("kill", "pause", "n1", "n2", "n3") for when in ("before", "after")]
 """The runner is killed or paused, or the node of that name is killed."""

@@ -14,7 +14,7 @@ from dwd.features.upgrade.rpc.snapshot import build_snapshot
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.raft.core.types import Member, MemberRole, Role
-from tests.fakes.job_cluster import MemoryMachine, admission
+from tests.support.fakes.job_cluster import MemoryMachine, admission
 
 SHARD = GroupId(1)
 N1, N2 = NodeId(1), NodeId(2)

@@ -13,8 +13,8 @@ from dwd.features.vulnerabilities.core.values import Component
 from dwd.features.vulnerabilities.inputs import Offline
 from dwd.features.vulnerabilities.watch import Plan, ScanWatch
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.advisory_sources import PUBLIC_KEY, write_database
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.advisory_sources import PUBLIC_KEY, write_database
+from tests.support.fakes.manual_clock import ManualClock
 
 
 class Rig:

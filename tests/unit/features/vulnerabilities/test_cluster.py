@@ -13,7 +13,7 @@ from dwd.features.vulnerabilities.api.cluster import ClusterScans
 from dwd.features.vulnerabilities.api.messages import scans_message, scans_of
 from dwd.features.vulnerabilities.core.values import Component, NodeScan, Rating, ScanOutcome, Vulnerability
 from dwd.features.vulnerabilities.local_scan import LocalScan
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 async def test_evidence_names_the_nodes_that_did_not_tell() -> None:

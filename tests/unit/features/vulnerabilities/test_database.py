@@ -15,8 +15,8 @@ from dwd.features.vulnerabilities.core import database
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component
 from dwd.features.vulnerabilities.database_builder import build, write_key
 from dwd.features.vulnerabilities.inputs import Offline, load_advisories
-from tests.fakes.advisory_sources import HIGH, KEY, PUBLIC_KEY, advisories, osv
-from tests.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.advisory_sources import HIGH, KEY, PUBLIC_KEY, advisories, osv
+from tests.support.fakes.manual_clock import EPOCH_MS
 
 RECORDS = advisories(osv("X-1", "kit", {"introduced": "0"}, {"fixed": "2"}, vector=HIGH), osv("X-2", "other"))
 CONTENT = database.encode(RECORDS, as_of_unix_ms=EPOCH_MS, products=["sqlite:sqlite"], sign=KEY.sign)

@@ -16,8 +16,8 @@ from dwd.features.vulnerabilities.core.matcher import day_of, evaluate
 from dwd.features.vulnerabilities.core.nvd import Cve
 from dwd.features.vulnerabilities.core.ratings import rating_of
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, ScanOutcome
-from tests.fakes.advisory_sources import CRITICAL, HIGH, LOW, advisories, cve, osv
-from tests.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.advisory_sources import CRITICAL, HIGH, LOW, advisories, cve, osv
+from tests.support.fakes.manual_clock import EPOCH_MS
 
 TODAY = day_of(EPOCH_MS)
 V2 = "AV:N/AC:L/Au:N/C:C/I:C/A:C"

@@ -18,8 +18,8 @@ from dwd.features.vulnerabilities.core.matcher import evaluate
 from dwd.features.vulnerabilities.core.values import Component, Scan
 from dwd.features.vulnerabilities.online import web
 from dwd.features.vulnerabilities.online.lookup import Online, ask
-from tests.fakes.advisory_sources import CRITICAL, LOW, Sources, cve, cve_without_cpe, osv, serving
-from tests.fakes.waiting import until
+from tests.support.fakes.advisory_sources import CRITICAL, LOW, Sources, cve, cve_without_cpe, osv, serving
+from tests.support.fakes.waiting import until
 
 REAL = Path(__file__).resolve().parents[4] / ".venv-security" / "bin" / "pip-audit"
 KIT = Component(name="kit", version="1.0")

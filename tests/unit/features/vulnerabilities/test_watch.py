@@ -13,8 +13,8 @@ from dwd.features.vulnerabilities.api.messages import scans_message, scans_of
 from dwd.features.vulnerabilities.core.values import AdvisorySet
 from dwd.features.vulnerabilities.online.lookup import Online
 from dwd.meta.core.command_versions import TOO_EARLY
-from tests.fakes.advisory_sources import osv, write_database
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.advisory_sources import osv, write_database
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.features.vulnerabilities.rig import Rig
 
 FLAW = osv("X-1", "kit", {"introduced": "0"}, {"fixed": "2"})

@@ -12,7 +12,7 @@ from dwd.features.vulnerabilities.core.matcher import evaluate
 from dwd.features.vulnerabilities.core.nvd import Cve
 from dwd.features.vulnerabilities.core.reports import sarif
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component, Scan
-from tests.fakes.advisory_sources import advisories, cve, cve_without_cpe, osv
+from tests.support.fakes.advisory_sources import advisories, cve, cve_without_cpe, osv
 
 UNKNOWN = "Affected versions unknown"
 PACKAGED = {"product": "Some Linux 9", "packageName": "openssl"}

@@ -8,7 +8,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.shard.commands import SealBucket
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
-from tests.fakes.job_cluster import JobCluster
+from tests.support.fakes.job_cluster import JobCluster
 
 STEPS = ("one", "two", "three")
 Meet = Callable[[RunningJob], Awaitable[None]]

@@ -23,8 +23,8 @@ from dwd.meta.jobs.leased import JobOptions
 from dwd.meta.jobs.store import JobStore
 from dwd.runtime.observability.metrics import Gauge, Key, instruments
 from dwd.runtime.silence import note_progress
-from tests.fakes.job_cluster import OPTIONS, JobCluster, JobNode
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.job_cluster import OPTIONS, JobCluster, JobNode
+from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.meta.jobs.counting import STEPS, Counting, Meet, all_pieces, pieces
 
 Story = Callable[[JobCluster, JobId], Coroutine[Any, Any, None]]

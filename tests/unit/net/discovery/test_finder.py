@@ -9,7 +9,7 @@ import pytest
 from dwd.base.ids import NodeId
 from dwd.net.discovery.core.hints import Hint
 from dwd.net.discovery.finder import IDLE_SECONDS, LOST_SECONDS
-from tests.fakes.discovery import Dweller, Places
+from tests.support.fakes.discovery import Dweller, Places
 
 ONE, TWO, THREE = NodeId(1), NodeId(2), NodeId(3)
 COMMITTED = {ONE: "one:1", TWO: "two:1", THREE: "three:1"}

@@ -14,7 +14,7 @@ from dwd.net.discovery.rpc.gossip import GrpcGossip
 from dwd.net.discovery.table import AddressTable
 from dwd.net.rpc.server import RpcServer
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.net.rpc.conftest import World, world
 
 ONE, TWO, THREE = NodeId(1), NodeId(2), NodeId(3)

@@ -11,7 +11,7 @@ import pytest
 
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.net.http.egress import PRIVATE, EgressPolicy, permitted_addresses, posted
-from tests.fakes.vendors import Slack
+from tests.support.fakes.vendors import Slack
 
 EVERYTHING = EgressPolicy(networks=(ip_network("0.0.0.0/0"), ip_network("::/0")))
 LOOPBACK = EgressPolicy(networks=(ip_network("127.0.0.1/32"),))

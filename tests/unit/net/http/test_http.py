@@ -13,7 +13,7 @@ from dwd.net.http.http import HttpLimits, HttpServer
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits, Permit
 from dwd.net.http.listener import Listener
 from dwd.runtime.clock import SystemClock
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 
 REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 

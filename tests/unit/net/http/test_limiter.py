@@ -14,7 +14,7 @@ from dwd.net.http.limiter import (
     Permit,
     grouped,
 )
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 class Door:

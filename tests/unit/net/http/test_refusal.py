@@ -17,9 +17,9 @@ from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.runtime.clock import SystemClock
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import until
 from tests.s3.certificate import self_signed
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import until
 
 HOST = "127.0.0.1"
 

@@ -9,8 +9,8 @@ from dwd.base.formats.audit.events import Kind
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Request
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
 
 LEVELS = {"writes": Audit.WRITES, "all": Audit.ALL, "strict": Audit.STRICT}
 """By the name of the bucket."""

@@ -20,8 +20,8 @@ from dwd.net.middleware.request import Interface, Request
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.documents import keep_document
 from dwd.objects.encryption import Encryption, EncryptionMode
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.features.compliance.classification.acting import OWNER, put
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.meta.core.control.rows import TokenRole
 from dwd.net.keys.api_tokens import id_of
-from tests.fakes.rest import rest
+from tests.support.fakes.rest import rest
 from tests.unit.api.console.rig import Browser, Rig
 from tests.unit.net.middleware.conftest import Watched
 

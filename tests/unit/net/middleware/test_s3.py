@@ -17,9 +17,9 @@ from dwd.base.errors import Unauthenticated, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind
 from dwd.meta.core.control.commands import CreateUser
 from dwd.net.middleware.request import Effect
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, Gateway, gateway
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Gateway, gateway
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.unit.api.s3.test_post_object import post, signed
 from tests.unit.net.middleware.conftest import Watched
 

@@ -18,7 +18,7 @@ from dwd.net.keys import vault
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key, new_named_key
 from dwd.net.keys.keyring import new_keyring
 from dwd.runtime.tasks import Tasks
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 class Site:

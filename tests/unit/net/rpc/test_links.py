@@ -16,7 +16,7 @@ from dwd.net.rpc.exchange.core.batches import BatchCodec
 from dwd.net.rpc.exchange.links import Links
 from dwd.node.processes.calls import log_defect
 from dwd.runtime.tasks import Tasks
-from tests.fakes.virtual_time import VirtualClock, run_virtually
+from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
 
 async def seconds_until_suspected(earlier: str) -> float:

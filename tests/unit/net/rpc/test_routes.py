@@ -21,7 +21,7 @@ from dwd.net.rpc.routes.tunnel import SocketPipe, join, over_tcp, through
 from dwd.net.rpc.server import RpcServer
 from dwd.raft.rpc.silence import OVERLOADED_LOOKS, SilenceDetector
 from dwd.runtime.tasks import Tasks
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 from tests.unit.net.rpc.conftest import SECONDS, Handlers, Members, World
 
 A, B, C, D = NODES = tuple(map(NodeId, range(1, 5)))

@@ -26,7 +26,7 @@ from dwd.raft.rpc.silence import GAP_MS_MAX
 from dwd.raft.rpc.transport import GrpcTransport
 from dwd.raft.transport import SnapshotRequest
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 
 SECONDS = 10.0
 GROUP = GroupId(1)

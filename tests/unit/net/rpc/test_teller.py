@@ -11,8 +11,8 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.exchange.sender import OneWaySender, SenderLimits
 from dwd.runtime.tasks import Tasks
-from tests.fakes.carriers import MemoryWire
-from tests.fakes.waiting import until
+from tests.support.fakes.carriers import MemoryWire
+from tests.support.fakes.waiting import until
 
 SECONDS = 20.0
 

@@ -16,7 +16,7 @@ from dwd.objects.access.context import Context
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
-from tests.fakes.loop_watch import in_short_turns
+from tests.support.fakes.loop_watch import in_short_turns
 
 ARN = "arn:aws:s3:::data/*"
 

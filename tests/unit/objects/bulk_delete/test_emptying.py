@@ -20,9 +20,9 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.bulk_delete.core.spec import DELETE, EMPTY
 from dwd.objects.bulk_delete.job import EmptyingKind
 from dwd.objects.values import Caller, ListRequest, ObjectHeaders, VersionRequest
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
-from tests.fakes.solo_job import SoloJob
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.solo_job import SoloJob
 from tests.unit.features.compliance.classification.acting import start_restore
 
 U = Caller(user="u", access_key="k", admin=True)

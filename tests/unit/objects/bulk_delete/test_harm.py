@@ -23,8 +23,8 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
 from dwd.objects.bulk_delete.core.spec import EMPTY
 from dwd.objects.bulk_delete.job import emptying_kinds
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.jobs.harness import Scenario, survive
 
 NOBODY = NodeId(0)
 

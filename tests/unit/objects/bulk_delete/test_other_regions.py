@@ -12,10 +12,10 @@ import pytest
 
 from dwd.objects.bulk_delete.core.spec import EMPTY
 from dwd.objects.bulk_delete.job import EmptyingKind
-from tests.fakes.regions import BUCKET
-from tests.fakes.solo_job import SoloJob
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET
+from tests.support.fakes.solo_job import SoloJob
 from tests.unit.regions.conflicts.test_retention import delayed
 from tests.unit.regions.replication.test_rollback import in_two_regions, keys, put
 

@@ -19,7 +19,7 @@ from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.table import REFERENCES_MAX
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.part_access import _list_headers
-from tests.fakes.iam import DENIED, OK, World, iam_world, policy
+from tests.support.fakes.iam import DENIED, OK, World, iam_world, policy
 
 SSE = "s3:x-amz-server-side-encryption"
 

@@ -20,9 +20,9 @@ from dwd.features.sql.postgres.wiring import KeysAndTokens
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.objects.credentials import ControlCredentials
-from tests.fakes.iam import World, iam_world, policy, serving
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.rest import MemoryTokens, rest
+from tests.support.fakes.iam import World, iam_world, policy, serving
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.rest import MemoryTokens, rest
 
 BARRED, OTHER = "192.0.2.7", "192.0.2.8"
 PROXIES = TrustedProxies([ip_network("127.0.0.1")], proxy_protocol=True)

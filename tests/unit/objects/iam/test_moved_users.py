@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.iam import DENIED, OK, iam_world, policy
+from tests.support.fakes.iam import DENIED, OK, iam_world, policy
 
 
 async def test_only_policies_decide_on_a_new_bucket(tmp_path: Path) -> None:

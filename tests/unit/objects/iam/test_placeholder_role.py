@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.fakes.iam import DENIED, OK, iam_world
+from tests.support.fakes.iam import DENIED, OK, iam_world
 
 
 async def test_placeholder_gives_own_rights_only_to_marked_users_without_roles(tmp_path: Path) -> None:

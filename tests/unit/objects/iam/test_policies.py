@@ -24,8 +24,8 @@ from dwd.objects.authorisation import visit
 from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.values import Caller
-from tests.fakes.iam import DENIED, OK, World, iam_world, policy
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.iam import DENIED, OK, World, iam_world, policy
+from tests.support.fakes.meta_nodes import soon
 
 
 @pytest.fixture

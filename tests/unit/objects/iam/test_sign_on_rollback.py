@@ -12,8 +12,8 @@ from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.base.errors import SafetyRefused
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import ISSUER, Entity
-from tests.fakes.iam import admin_context
-from tests.fakes.object_node import object_node
+from tests.support.fakes.iam import admin_context
+from tests.support.fakes.object_node import object_node
 
 
 async def test_client_secret_bars_a_rollback(tmp_path: Path) -> None:

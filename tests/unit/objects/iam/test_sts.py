@@ -18,8 +18,8 @@ from yarl import URL
 
 from dwd.base.errors import DwError
 from dwd.objects.iam import oidc
-from tests.fakes.iam import DENIED, OK, Client, Provider, World, iam_world, oidc_provider, policy
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.iam import DENIED, OK, Client, Provider, World, iam_world, oidc_provider, policy
+from tests.support.fakes.meta_nodes import soon
 
 ROLE = {"RoleArn": "arn:aws:iam::123456789012:role/etl", "RoleSessionName": "nightly"}
 WEB = "assume_role_with_web_identity"

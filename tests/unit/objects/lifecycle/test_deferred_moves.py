@@ -26,8 +26,8 @@ from dwd.meta.core.shard.commands import (
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.core.headers import DEFAULT, encode_headers
 from dwd.objects.lifecycle.restores import RestoreWorker
-from tests.fakes.meta_group import Group, block
-from tests.fakes.meta_nodes import CLOCK, SHARD
+from tests.support.fakes.meta_group import Group, block
+from tests.support.fakes.meta_nodes import CLOCK, SHARD
 from tests.unit.meta.test_block_classes import classes, put_blocks
 
 

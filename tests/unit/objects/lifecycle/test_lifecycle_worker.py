@@ -31,8 +31,8 @@ from dwd.objects.values import (
 )
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import SHARD, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.features.compliance.classification.acting import hold, label
 from tests.unit.objects.bodies import BytesBody
 

@@ -14,7 +14,7 @@ from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
 from dwd.objects.lifecycle.core.rule_text import describe_rule
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.objects.lifecycle.test_lifecycle_worker import LaterClock, finish, keys, put, rule, with_bucket
 
 

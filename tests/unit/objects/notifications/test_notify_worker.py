@@ -32,9 +32,9 @@ from dwd.objects.notifications.worker import NotifyWorker
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import SHARD, soon
-from tests.fakes.object_node import ObjectNode, object_node
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 from tests.unit.objects.bodies import BytesBody
 
 ADMIN = Caller(user="u", access_key="", admin=True)

@@ -32,8 +32,8 @@ from dwd.objects.restore import restoring
 from dwd.objects.settings import OUTBOX_BYTES_MAX
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import SHARD, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.objects.bodies import BytesBody
 from tests.unit.objects.notifications.test_notify_worker import (
     ADMIN,

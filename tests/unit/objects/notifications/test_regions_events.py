@@ -23,7 +23,7 @@ from dwd.meta.core.shard.strong.commands import DropDraft, EnactDecree
 from dwd.meta.core.shard.strong.rows import Decree
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.regions.strong.core.decrees import Motion, amended
-from tests.fakes.meta_group import Group
+from tests.support.fakes.meta_group import Group
 
 HERE, THERE = RegionId(1), RegionId(2)
 

@@ -20,8 +20,8 @@ from dwd.objects.s3client.server import Server
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.silence import limit_silence, watch_progress
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
-from tests.fakes.scripted_server import MODIFIED, NoChance, error, scripted
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.scripted_server import MODIFIED, NoChance, error, scripted
+from tests.support.fakes.virtual_time import run_virtually
 from tests.unit.objects.s3client.test_rude_servers import an_object
 
 LONG = 1 << 30

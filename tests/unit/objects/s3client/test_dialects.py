@@ -12,9 +12,9 @@ from dwd.objects.s3client.probe import MemoryFeatures
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.values import Precondition
 from tests.contract.remote_bucket_contract import Given, code_of, content, md5
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.scripted_server import MODIFIED, Scripted, error, scripted
-from tests.fakes.two_sides import TwoSides, put_in_parts
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
+from tests.support.fakes.two_sides import TwoSides, put_in_parts
 from tests.unit.objects.s3client.test_rude_servers import an_object
 
 STORED = Scripted(headers={"etag": md5(b"new")})

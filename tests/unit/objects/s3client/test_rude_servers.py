@@ -20,7 +20,7 @@ from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX
 from dwd.objects.values import CompletedPart
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5, pattern
-from tests.fakes.scripted_server import MODIFIED, SECRET, Scripted, error, scripted
+from tests.support.fakes.scripted_server import MODIFIED, SECRET, Scripted, error, scripted
 
 BODY = pattern(300_000)
 PARTS = (CompletedPart(number=1, etag=md5(b"1")),)

@@ -21,9 +21,9 @@ from dwd.objects.s3client.core import paging
 from dwd.objects.transfer.core.progress import SweepProgress
 from dwd.objects.transfer.mirror_job import prune
 from tests.contract.remote_bucket_contract import Given, code_of, listed
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.scripted_server import MODIFIED, Scripted, error, scripted
-from tests.fakes.two_sides import TwoSides, fill
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
+from tests.support.fakes.two_sides import TwoSides, fill
 from tests.unit.objects.s3client.test_rude_servers import PARTS, a_page, an_object
 
 PAGE = Scripted(body=b"<html/>", headers={"content-type": "text/html", "etag": '"5f-7"', "last-modified": MODIFIED})

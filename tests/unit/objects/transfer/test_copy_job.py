@@ -17,13 +17,13 @@ from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.copy_job import CopyKind
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.transfer.remotes import Remotes
-from tests.fakes.gateway import ALICE
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_objects import MemoryObjects
-from tests.fakes.solo_job import carry_out
-from tests.fakes.two_sides import fill, held, put_in_parts
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.gateway import ALICE
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.solo_job import carry_out
+from tests.support.fakes.two_sides import fill, held, put_in_parts
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.objects.transfer.test_harm import at_once
 
 SOURCE = {"in/": b"", "in/a": b"1", "in/d/b": b"2", "inner": b"3"}

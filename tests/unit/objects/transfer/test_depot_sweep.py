@@ -17,8 +17,8 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import soon
-from tests.fakes.tier_node import ADMIN, DELETED_MAX, TierNode, finish, tier_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.tier_node import ADMIN, DELETED_MAX, TierNode, finish, tier_node
 from tests.unit.objects.bodies import BytesBody
 
 DATA = b"kept far away " * 10_000

@@ -40,13 +40,13 @@ from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.values import CopySource, ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.silence import note_progress
-from tests.fakes import short_blocks
-from tests.fakes.gateway import gateway
-from tests.fakes.in_flight import InFlight
-from tests.fakes.memory_blocks import NodeTopology
-from tests.fakes.meta_nodes import CLOCK, SHARD, soon
-from tests.fakes.solo_job import SoloJob
-from tests.fakes.tier_node import ADMIN, DEPOT, TierNode, finish, tier_node
+from tests.support.fakes import short_blocks
+from tests.support.fakes.gateway import gateway
+from tests.support.fakes.in_flight import InFlight
+from tests.support.fakes.memory_blocks import NodeTopology
+from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
+from tests.support.fakes.solo_job import SoloJob
+from tests.support.fakes.tier_node import ADMIN, DEPOT, TierNode, finish, tier_node
 from tests.unit.objects.bodies import BytesBody
 
 DATA = b"what the remote must not read " * 10_000

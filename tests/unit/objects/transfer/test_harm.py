@@ -13,10 +13,10 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import JobKind
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.import_job import ImportKind
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.two_sides import TwoSides, fill, held
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.two_sides import TwoSides, fill, held
+from tests.support.jobs.harness import Scenario, survive
 
 ARGUMENTS = {"remote": "aws", "there": "src", "here": "dst"}
 OBJECTS = {f"k{number}": b"%d" % number for number in range(5)}

@@ -20,11 +20,11 @@ from dwd.objects.transfer.sweep import TRIES, Sweep
 from dwd.objects.values import SOURCE_ETAG, CopySource, ObjectHeaders
 from dwd.runtime.pacing import TokenBucket
 from tests.contract.remote_bucket_contract import PART_BYTES, STRANGE_KEYS, Given, md5, pattern
-from tests.fakes.gateway import ALICE
-from tests.fakes.in_flight import InFlight
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.solo_job import SoloJob, carry_out
-from tests.fakes.two_sides import TwoSides, fill, held, put_in_parts
+from tests.support.fakes.gateway import ALICE
+from tests.support.fakes.in_flight import InFlight
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.solo_job import SoloJob, carry_out
+from tests.support.fakes.two_sides import TwoSides, fill, held, put_in_parts
 
 ARGUMENTS = {"remote": "aws", "there": "src", "here": "dst"}
 HEADERS = ObjectHeaders(content_type="text/x", system={"cache-control": "no-cache"}, user={"a": "b"}, tags={"t": "v"})

@@ -12,9 +12,9 @@ from structlog.testing import capture_logs
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.objects.transfer.core.progress import MirrorStatus, OpenUpload, SweepProgress, decode_status, encode_status
 from dwd.objects.transfer.mirror_job import MirrorKind
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.solo_job import SoloJob
-from tests.fakes.two_sides import TwoSides, fill, held
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.solo_job import SoloJob
+from tests.support.fakes.two_sides import TwoSides, fill, held
 
 ARGUMENTS = {"remote": "aws", "there": "src", "here": "dst", "every": "600"}
 

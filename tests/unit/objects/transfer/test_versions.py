@@ -31,10 +31,10 @@ from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.version_sweep import VersionSweep
 from dwd.runtime.clock import SystemRng
 from tests.contract.remote_bucket_contract import Given
-from tests.fakes.iam import Client, World, policy, serving
-from tests.fakes.meta_nodes import CLOCK
-from tests.fakes.object_node import object_node
-from tests.fakes.solo_job import carry_out
+from tests.support.fakes.iam import Client, World, policy, serving
+from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.solo_job import carry_out
 
 LONG_AGO_MS = 1_600_000_000_000
 SOON = datetime.fromtimestamp(CLOCK.unix_ms() // 1_000, UTC) + timedelta(days=1)

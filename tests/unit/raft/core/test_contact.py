@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.raft.core.messages import Heartbeat
-from tests.raft_harness.single import OPTIONS, Single, alive, members
+from tests.support.raft.single import OPTIONS, Single, alive, members
 
 
 def answers(single: Single) -> dict[int, bool]:

@@ -24,7 +24,7 @@ from dwd.raft.core.types import (
     Role,
     WriteId,
 )
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 
 def members(count: int) -> Configuration:

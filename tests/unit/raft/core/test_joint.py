@@ -16,7 +16,7 @@ from dwd.raft.core.configurations import halves_of
 from dwd.raft.core.configure import changed
 from dwd.raft.core.quorum import holds_majority, jointly_agreed
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, Member, MemberRole
-from tests.raft_harness.single import members
+from tests.support.raft.single import members
 
 
 def change(kind: ChangeKind, replica: int, *, node: int | None = None, priority: int = 1) -> ConfigurationChange:

@@ -9,8 +9,8 @@ import pytest
 from dwd.base.ids import ReplicaId
 from dwd.raft.core.messages import Heartbeat, HeartbeatReply, ReadReply, ReadRequest, VoteReply
 from dwd.raft.core.types import ReadId
-from tests.fakes.manual_clock import ManualClock
-from tests.raft_harness.single import OPTIONS, Single, alive, heartbeat, members, vote_request
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.raft.single import OPTIONS, Single, alive, heartbeat, members, vote_request
 
 LEASES = replace(OPTIONS, lease_reads=True)
 LEASE_SECONDS = (LEASES.election_ticks_min - 2) * 0.1 * 0.9

@@ -9,7 +9,7 @@ import pytest
 from dwd.base.errors import InvariantViolation
 from dwd.raft.core.messages import Append, AppendReply, Heartbeat, VoteReply, VoteRequest
 from dwd.raft.core.types import EntryKind, ReadId, Role
-from tests.raft_harness.single import (
+from tests.support.raft.single import (
     Single,
     accepted,
     alive,

@@ -9,7 +9,7 @@ from dwd.raft.core.messages import Heartbeat, HeartbeatReply, VoteReply
 from dwd.raft.core.node import Node
 from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.types import EMPTY_HARD_STATE, EMPTY_SNAPSHOT, Configuration, Member, MemberRole, Role
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 OPTIONS = NodeOptions()
 VOTERS = Configuration(

@@ -12,7 +12,7 @@ from dwd.raft.core.messages import Message
 from dwd.raft.core.outbox import DROPPED_MAX
 from dwd.raft.core.plausible import ENTRIES_BYTES_MAX, ENTRIES_MAX, INDEX_MAX, TERM_JUMP_MAX, Refusal
 from dwd.raft.core.types import Role
-from tests.raft_harness.single import Single, accepted, alive, append, entry, heartbeat, members, vote_request
+from tests.support.raft.single import Single, accepted, alive, append, entry, heartbeat, members, vote_request
 
 
 def dropped(single: Single) -> list[tuple[Refusal, int, int]]:

@@ -23,8 +23,8 @@ from dwd.raft.core.types import (
     MemberRole,
     ProposalId,
 )
-from tests.raft_harness.many import Many
-from tests.raft_harness.single import OPTIONS, Single, heartbeat, members
+from tests.support.raft.many import Many
+from tests.support.raft.single import OPTIONS, Single, heartbeat, members
 
 TREE = replace(OPTIONS, relay_above=16, relay_fan_out=2, thrifty_reads=True)
 PATIENCE = OPTIONS.election_ticks_min

@@ -9,7 +9,7 @@ import pytest
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.messages import Append, Heartbeat, ReadReply, ReadRequest, VoteRequest
 from dwd.raft.core.types import Configuration, ReadId
-from tests.raft_harness.single import OPTIONS, Single, alive, append, entry, granted, members
+from tests.support.raft.single import OPTIONS, Single, alive, append, entry, granted, members
 
 THRIFTY = replace(OPTIONS, thrifty_appends=True, thrifty_reads=True)
 

@@ -22,7 +22,7 @@ from dwd.raft.core.types import (
     MemberRole,
     Role,
 )
-from tests.raft_harness.seeded import SeededRng
+from tests.support.raft.seeded import SeededRng
 
 THREE = Configuration(
     members=tuple(Member(node=NodeId(i), replica=ReplicaId(i), role=MemberRole.VOTER) for i in (1, 2, 3))

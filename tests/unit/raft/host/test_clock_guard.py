@@ -16,7 +16,7 @@ from dwd.raft.host.clock_guard import (
     SAMPLE_SECONDS,
     ClockGuard,
 )
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 DAY_MS = 86_400_000
 A, B = NodeId(2), NodeId(3)

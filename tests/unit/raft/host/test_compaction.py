@@ -8,8 +8,8 @@ import pytest
 
 from dwd.base.errors import Busy, NotFound
 from dwd.base.ids import GroupId
-from tests.fakes.raft_cluster import GROUP, TestCluster
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import GROUP, TestCluster
+from tests.support.fakes.waiting import until
 
 
 async def fill(cluster: TestCluster, count: int) -> None:

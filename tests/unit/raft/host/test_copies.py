@@ -26,8 +26,8 @@ from dwd.raft.snapshots.pages import HASH_BYTES, PAGE_BYTES, RANGE_BYTES, Extent
 from dwd.raft.transport import SnapshotChunk, SnapshotHeader, SnapshotItem, SnapshotRequest
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.serial import ThreadLanes
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import until
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import until
 
 CONTENT = bytes(range(256)) * (3 * MIB // 256) + b"end"
 

@@ -10,8 +10,8 @@ import pytest
 
 from dwd.base.errors import OutcomeUnknown, Unavailable
 from dwd.base.ids import GroupId
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, soon
+from tests.support.fakes.waiting import until
 
 OTHER = GroupId(2)
 

@@ -11,8 +11,8 @@ import pytest
 from dwd.base.errors import OutcomeUnknown, StorageFailed, Unavailable
 from dwd.base.ids import GroupId, ReplicaId
 from dwd.raft.transport import Absence
-from tests.fakes.raft_cluster import GROUP, TestCluster, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import GROUP, TestCluster, soon
+from tests.support.fakes.waiting import until
 
 OTHER = GroupId(2)
 

@@ -10,8 +10,8 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.base.units import MIB
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 OPTIONS = replace(FAST, compaction_entries=1_000, trailing_entries=300)
 AT_ONCE = 256

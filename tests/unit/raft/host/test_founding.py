@@ -8,8 +8,8 @@ import pytest
 from dwd.base.errors import Busy
 from dwd.base.ids import GroupId
 from dwd.raft.core.types import EMPTY_SNAPSHOT
-from tests.fakes import raft_cluster
-from tests.fakes.raft_cluster import TestCluster, configuration
+from tests.support.fakes import raft_cluster
+from tests.support.fakes.raft_cluster import TestCluster, configuration
 
 CHILD = GroupId(77)
 

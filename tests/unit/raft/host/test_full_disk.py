@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import DwError, NoSpace, OutcomeUnknown
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 
 async def refused(node: TestNode, command: bytes = b"b=2") -> DwError:

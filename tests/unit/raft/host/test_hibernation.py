@@ -11,9 +11,9 @@ import pytest
 from dwd.base.errors import Conflict, DeadlineExceeded
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.raft.transport import Beat, NapReply, Parcel
-from tests.fakes.memory_transport import MemoryTransport
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.memory_transport import MemoryTransport
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 RESTFUL = replace(FAST, hibernate_seconds=0.1)
 

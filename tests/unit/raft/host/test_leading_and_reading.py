@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId, Term, hex_id
 from dwd.raft.core.types import Role
-from tests.fakes.raft_cluster import GROUP, PATIENT, TestCluster, soon, stand
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import GROUP, PATIENT, TestCluster, soon, stand
+from tests.support.fakes.waiting import until
 
 
 async def test_exactly_one_leader_when_five_nodes_start(tmp_path: Path) -> None:

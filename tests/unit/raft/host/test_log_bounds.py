@@ -18,10 +18,10 @@ from dwd.raft.options import HostOptions
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.serial import ThreadLanes
 from dwd.testing.files import MemoryFiles
-from tests.fakes.dict_machine import DictDisk, DictMachine
-from tests.fakes.memory_transport import MemoryNetwork, MemoryTransport
-from tests.fakes.raft_cluster import configuration, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.dict_machine import DictDisk, DictMachine
+from tests.support.fakes.memory_transport import MemoryNetwork, MemoryTransport
+from tests.support.fakes.raft_cluster import configuration, soon
+from tests.support.fakes.waiting import until
 
 DIRECTORY = Path("/data/log")
 SEGMENT_BYTES = 128 * KIB

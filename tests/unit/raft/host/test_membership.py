@@ -10,8 +10,8 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import NodeId, ReplicaId
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, Member, MemberRole, Role
 from dwd.raft.transport import Absence
-from tests.fakes.raft_cluster import GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 
 def learner(node: TestNode, replica: int) -> Member:

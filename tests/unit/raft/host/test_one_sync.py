@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 from dwd.base.ids import GroupId
-from tests.fakes.raft_cluster import TestCluster, soon
+from tests.support.fakes.raft_cluster import TestCluster, soon
 
 GROUPS = tuple(GroupId(number) for number in range(1, 41))
 

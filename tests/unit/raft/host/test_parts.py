@@ -34,11 +34,11 @@ from dwd.raft.transport import NODES, Beat, Pace, Parcel
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.tasks import Tasks
-from tests.fakes.dict_machine import DictDisk, DictMachine
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_log import MemoryLogStore
-from tests.fakes.raft_cluster import GROUP
-from tests.fakes.waiting import until
+from tests.support.fakes.dict_machine import DictDisk, DictMachine
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_log import MemoryLogStore
+from tests.support.fakes.raft_cluster import GROUP
+from tests.support.fakes.waiting import until
 
 
 def write(term: int, *, payload_bytes: int = 0) -> LogWrite:

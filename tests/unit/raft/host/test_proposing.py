@@ -13,8 +13,8 @@ from dwd.base.ids import GroupId
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.raft.core.types import Role
 from dwd.raft.telemetry import FOLLOWER_LAG
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, soon
+from tests.support.fakes.waiting import until
 
 
 async def test_a_command_is_applied_everywhere_when_proposed_to_the_leader(tmp_path: Path) -> None:

@@ -9,8 +9,8 @@ import pytest
 
 from dwd.base.errors import NotLeader, SafetyRefused, Unavailable
 from dwd.raft.core.types import Role
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 SMALL_LOG = replace(FAST, compaction_entries=40, trailing_entries=5, snapshot_chunk_seconds=2.0)
 

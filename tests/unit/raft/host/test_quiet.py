@@ -19,12 +19,12 @@ from dwd.raft.rpc.encode import Encoder
 from dwd.raft.rpc.silence import STEADY_LOOKS, SilenceDetector
 from dwd.raft.rpc.transport import PeerStream
 from dwd.raft.transport import NODES, Activity, Beat, Pace
-from tests.fakes import raft_cluster
-from tests.fakes.memory_transport import MemoryTransport
-from tests.fakes.raft_cluster import GROUP, TestCluster, soon
-from tests.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
-from tests.fakes.waiting import until
 from tests.sim.work import SimLanes
+from tests.support.fakes import raft_cluster
+from tests.support.fakes.memory_transport import MemoryTransport
+from tests.support.fakes.raft_cluster import GROUP, TestCluster, soon
+from tests.support.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
+from tests.support.fakes.waiting import until
 
 GROUPS = (CONTROL_GROUP, GROUP)
 

@@ -9,9 +9,9 @@ import structlog
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.messages import AppendReply, Heartbeat
 from dwd.raft.host.context import LOG_SECONDS, RejectionLog
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.raft_cluster import GROUP, TestCluster
-from tests.fakes.waiting import until
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.raft_cluster import GROUP, TestCluster
+from tests.support.fakes.waiting import until
 
 
 def test_a_refusal_is_logged_once_a_minute_when_it_happens_all_the_time() -> None:

@@ -10,8 +10,8 @@ import pytest
 from dwd.base.errors import DeadlineExceeded
 from dwd.base.ids import NodeId
 from dwd.raft.host.disk_latency import LOOKS_TO_SLOW, LOOKS_TO_SOUND, DiskLatency
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, soon
+from tests.support.fakes.waiting import until
 
 LIMIT = 0.5
 PEERS = (NodeId(2), NodeId(3))

@@ -16,8 +16,8 @@ from dwd.raft.core.types import ChangeKind, ConfigurationChange, Member, MemberR
 from dwd.raft.options import HostOptions
 from dwd.raft.ports import Doubt
 from dwd.raft.transport import Absence
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 SMALL_LOG = replace(FAST, compaction_entries=40, trailing_entries=5, snapshot_chunk_seconds=2.0)
 

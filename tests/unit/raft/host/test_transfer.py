@@ -11,8 +11,8 @@ import pytest
 from dwd.base.errors import DeadlineExceeded, NotFound, NotLeader, SafetyRefused
 from dwd.base.ids import NodeId, ReplicaId
 from dwd.raft.core.types import ChangeKind, ConfigurationChange, JointChange, Member, MemberRole
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, configuration, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, configuration, soon
+from tests.support.fakes.waiting import until
 
 
 async def test_the_node_asked_for_leads_when_leadership_is_transferred(tmp_path: Path) -> None:

@@ -29,8 +29,8 @@ from dwd.raft.transport import SnapshotChunk, SnapshotHeader, SnapshotItem, Snap
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.tasks import Tasks
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import until
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import until
 
 GROUP = GroupId(1)
 META = replace(EMPTY_SNAPSHOT, index=LogIndex(50), term=Term(3))

@@ -33,10 +33,10 @@ from dwd.raft.transport import Absence, Absent, Parcel
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.serial import ThreadLanes
-from tests.fakes.dict_machine import DictDisk, DictMachine
-from tests.fakes.memory_log import MemoryLogStore
-from tests.fakes.raft_cluster import GROUP, PATIENT, configuration, soon, stand
-from tests.fakes.waiting import until
+from tests.support.fakes.dict_machine import DictDisk, DictMachine
+from tests.support.fakes.memory_log import MemoryLogStore
+from tests.support.fakes.raft_cluster import GROUP, PATIENT, configuration, soon, stand
+from tests.support.fakes.waiting import until
 
 CLUSTER = ClusterId("0123456789abcdef" * 2)
 OPTIONS = HostOptions(compaction_entries=40, trailing_entries=5)

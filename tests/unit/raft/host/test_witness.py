@@ -11,8 +11,8 @@ from dwd.base.errors import DwError
 from dwd.base.ids import ReplicaId
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, Member, MemberRole, Role
 from dwd.raft.host.host import Host
-from tests.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, configuration, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import FAST, GROUP, TestCluster, TestNode, configuration, soon
+from tests.support.fakes.waiting import until
 
 SMALL = replace(FAST, compaction_entries=20, trailing_entries=2)
 

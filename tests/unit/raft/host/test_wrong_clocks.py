@@ -11,8 +11,8 @@ from dwd.base.errors import Busy, NotLeader, OutcomeUnknown
 from dwd.base.ids import stamp_ms
 from dwd.raft.core.types import Role
 from dwd.runtime.clock import SystemClock
-from tests.fakes.raft_cluster import GROUP, TestCluster, TestNode, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.raft_cluster import GROUP, TestCluster, TestNode, soon
+from tests.support.fakes.waiting import until
 
 DAY_MS = 86_400_000
 HOUR_MS = 3_600_000

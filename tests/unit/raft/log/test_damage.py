@@ -19,9 +19,9 @@ from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.runtime.journal.recovery import DamageKind, Recovery
 from dwd.runtime.journal.scan import ScannedBatch
 from dwd.testing.files import MemoryFiles
-from tests.fakes.virtual_time import SeededRng
 from tests.property.raft.log.log_model import entry, position
-from tests.sampling import sample
+from tests.support.fakes.virtual_time import SeededRng
+from tests.support.sampling import sample
 
 DIRECTORY = Path("/data/log")
 ONE, TWO, THREE = GroupId(1), GroupId(2), GroupId(3)

@@ -15,7 +15,7 @@ from dwd.base.units import MIB
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import drop_unsynced
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 OPTIONS = RaftLogOptions(segment_bytes=1 * MIB, batch_bytes=256 * 1024)
 WRITER = """

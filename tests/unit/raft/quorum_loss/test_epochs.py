@@ -12,7 +12,7 @@ from dwd.base.ids import NodeId
 from dwd.raft.quorum_loss.epochs import EpochAction, Epochs, epoch_name
 from dwd.raft.quorum_loss.plan import RecoveryOrder, RecoveryPlan
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 PEER = NodeId(9)
 LATER = (1 << 32) | 7

@@ -17,7 +17,7 @@ from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.quorum_loss.execution import Execution
 from dwd.raft.quorum_loss.plan import Installation, RecoveryOrder, make_plan
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 GROUP = GroupId(1)
 HERE, CHOSEN = NodeId(1), NodeId(4)

@@ -17,9 +17,9 @@ from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret
 from dwd.regions.accounts import sender
 from dwd.regions.accounts.messages import OfferAccounts
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, clusters, federation, later
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation, later
+from tests.support.fakes.waiting import until
 
 
 @pytest.fixture(autouse=True)

@@ -16,8 +16,8 @@ from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import regions_pb2 as pb
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, clusters
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters
 from tests.unit.regions.accounts.test_accounts import _quick, do, document, heal
 
 __all__ = ["_quick"]

@@ -17,11 +17,11 @@ from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
 from dwd.objects.access.facts import RequestFacts
 from dwd.regions.accounts import sender
-from tests.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import object_node
-from tests.fakes.regions import BUCKET, federation, later
-from tests.fakes.waiting import until
+from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.regions import BUCKET, federation, later
+from tests.support.fakes.waiting import until
 
 USER = "u"
 
@@ -91,7 +91,7 @@ async def test_limited_key_is_never_unlimited_in_a_region_that_upgrades_later(tm
     def node(root: Path, **options: object):
         return object_node(root, version=18 if root.name == "us" else 19, **options)
 
-    monkeypatch.setattr("tests.fakes.regions.object_node", node)
+    monkeypatch.setattr("tests.support.fakes.regions.object_node", node)
     monkeypatch.setattr("dwd.regions.accounts.receiver.AccountReceiver._show_protections", AsyncMock())
     async with (
         federation(tmp_path, "eu", "us") as both,

@@ -19,9 +19,9 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.regions.accounts.messages import AskKeyStates
 from dwd.regions.accounts.named_keys import deliver_key
 from dwd.regions.membership.ports import UNKNOWN_METHOD
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import Site, World, clusters, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import Site, World, clusters, federation
+from tests.support.fakes.waiting import until
 
 KEY = "payroll"
 

@@ -13,8 +13,8 @@ from dwd.api.admin.rpc import conflicts
 from dwd.meta.core.control.rows import Role
 from dwd.pb.admin.v1 import conflicts_pb2
 from dwd.regions.conflicts import worker
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, Site, World, federation
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, Site, World, federation
 
 
 @pytest.fixture(autouse=True)

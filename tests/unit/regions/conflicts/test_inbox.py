@@ -22,9 +22,9 @@ from dwd.regions.conflicts import inbox
 from dwd.regions.conflicts.resolution import OpenConflict
 from dwd.regions.replication import sender
 from dwd.regions.replication.messages import Offer
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, World, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, World, federation
+from tests.support.fakes.waiting import until
 from tests.unit.regions.conflicts.conftest import call, clash, everywhere
 
 

@@ -31,11 +31,11 @@ from dwd.regions.replication.anti_entropy import SyncCheck
 from dwd.regions.replication.messages import Acknowledgement, Offered
 from dwd.regions.replication.receiver import Receiver
 from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN
-from tests.fakes.regions import BUCKET, USER
 from tests.sim.regions.checkers import convergence
 from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET, USER
 from tests.unit.regions.replication.test_rollback import (
     SETTLE_SECONDS,
     caught_up,

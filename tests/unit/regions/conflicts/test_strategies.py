@@ -25,9 +25,9 @@ from dwd.objects.notifications.webhook import SIGNATURE, HttpPoster, Webhook
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.regions.conflicts import hook, strategies
 from dwd.regions.replication import send_queues
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.waiting import until
 from tests.unit.regions.conflicts.conftest import call, clash, everywhere, settled
 
 

@@ -32,11 +32,11 @@ from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.replication import dead_letters, lag_watch, sender
 from dwd.regions.replication.messages import Offer
 from dwd.regions.settings import WHEN_CUT_OFF
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.fakes.solo_job import SoloJob
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.solo_job import SoloJob
+from tests.support.fakes.waiting import until
 from tests.unit.regions.replication.test_levels import configure
 
 

@@ -21,10 +21,10 @@ from dwd.regions.failover import planned
 from dwd.regions.failover.removal import RegionRemoveKind
 from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.rollback.purge import Purge
-from tests.fakes.regions import BUCKET, USER
-from tests.fakes.solo_job import SoloJob, carry_out
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET, USER
+from tests.support.fakes.solo_job import SoloJob, carry_out
 from tests.unit.regions.conflicts.test_retention import in_three_regions, lose
 from tests.unit.regions.replication.test_rollback import SETTLE_SECONDS, caught_up, in_two_regions, keys, put
 

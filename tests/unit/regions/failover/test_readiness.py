@@ -22,7 +22,7 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Inventory, limit_size
 from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.unplanned import FenceKind
-from tests.fakes.regions import federation
+from tests.support.fakes.regions import federation
 
 EU, US, AP = (
     Region(number=RegionId(number), name=name, cluster=ClusterId(name), endpoints=(), authorities="")

@@ -14,8 +14,8 @@ from dwd.base.errors import AlreadyExists, PermissionDenied, Unavailable
 from dwd.base.regions import FederationConfig, Invitation, RegionState
 from dwd.regions.membership.core.config_changes import admit, invite, with_region
 from dwd.regions.membership.messages import Ballot, Greeting
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import Site, World, clusters
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import Site, World, clusters
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from dwd.regions.membership.messages import CharterNews, Greeting
 from dwd.regions.membership.ports import A, Ask
 from dwd.regions.membership.rpc.links import GrpcLinks
 from dwd.regions.replication.messages import Offer
-from tests.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.meta_nodes import CLOCK, soon
 
 EU, US, AP, STRANGER = (create_authority(ClusterId(f"{number:032x}"), clock=CLOCK) for number in range(1, 5))
 HELLO, OFFER = Greeting(revision=1), Offer(bucket="b", identity=1, versions=())

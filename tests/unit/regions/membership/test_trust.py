@@ -18,8 +18,8 @@ from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.regions.failover.messages import AskStanding
 from dwd.regions.membership.core.config_changes import invite, with_region
 from dwd.regions.membership.messages import Ballot, Greeting
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import World, clusters
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import World, clusters
 from tests.unit.regions.failover.test_failover_jobs import charter
 from tests.unit.regions.membership.test_config_paxos import change, label
 

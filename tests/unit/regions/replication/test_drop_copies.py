@@ -15,9 +15,9 @@ from dwd.objects.read_through import open_seeding
 from dwd.regions.replication.copies import AskAboutCopies
 from dwd.regions.replication.drop_copies import STEPS
 from dwd.regions.replication.messages import Offer
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.fakes.solo_job import SoloJob
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.solo_job import SoloJob
 from tests.unit.regions.replication.test_levels import configure
 from tests.unit.regions.replication.test_moving_buckets import move
 

@@ -11,9 +11,9 @@ import pytest
 from dwd.api.admin.rpc.lifecycle import quota_of, set_quota
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.objects import quotas
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import USER, federation
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import USER, federation
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 from tests.unit.regions.replication.test_levels import configure, doors, refused
 
 

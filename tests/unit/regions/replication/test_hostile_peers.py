@@ -20,9 +20,9 @@ from dwd.meta.core.control.replication.commands import Account, AccountKind, Lis
 from dwd.meta.core.shard.replication.rows import Content, ContentPart, Slot
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret
 from dwd.regions.replication.messages import TAKEN, Acknowledgement, Offer, Offered
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, World, federation
-from tests.fakes.virtual_time import EPOCH_MS
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, World, federation
+from tests.support.fakes.virtual_time import EPOCH_MS
 
 DOT = dot_at(stamp_of(EPOCH_MS), RegionId(2))
 EMPTY = Content(size=0, etag="e", modified=DOT)

@@ -30,11 +30,11 @@ from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
 from dwd.regions.replication import levels, quorum, send_queues
 from dwd.regions.replication.lag_watch import LagWatch
 from dwd.regions.replication.messages import Offer
-from tests.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
-from tests.fakes.memory_credentials import MemoryCredentials
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, clusters, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.memory_credentials import MemoryCredentials
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation
+from tests.support.fakes.waiting import until
 
 QUORUM = {"x-dwd-consistency": "quorum"}
 STATUS = "x-amz-replication-status"

@@ -12,9 +12,9 @@ from dwd.base.replication import REPLICATION, Rule
 from dwd.base.units import DAY_MS
 from dwd.objects import replication
 from dwd.regions.replication.anti_entropy import Bookmark
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, USER, World, clusters, federation, later
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, USER, World, clusters, federation, later
+from tests.support.fakes.waiting import until
 from tests.unit.regions.replication.test_levels import configure
 from tests.unit.regions.replication.test_read_through import held_back
 

@@ -16,9 +16,9 @@ from dwd.regions.replication import dead_letters, horizon_check, sender
 from dwd.regions.replication.anti_entropy import AntiEntropy, Bookmark
 from dwd.regions.replication.messages import Offer
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, clusters, federation, later
-from tests.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, clusters, federation, later
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 from tests.unit.regions.replication.test_levels import configure, doors, refused
 
 

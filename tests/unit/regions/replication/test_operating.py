@@ -19,10 +19,10 @@ from dwd.regions.replication.schedule import parse_schedule, rate_at
 from dwd.regions.replication.throttle import Throttle
 from dwd.regions.replication.tree import TellSightings, Trees, root_of
 from dwd.runtime.observability.metrics import Gauge, instruments
-from tests.fakes.meta_group import SHARD
-from tests.fakes.meta_nodes import CLOCK
-from tests.fakes.regions import BUCKET, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.regions import BUCKET, federation
+from tests.support.fakes.waiting import until
 
 US = RegionId(2)
 

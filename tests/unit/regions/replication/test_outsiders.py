@@ -20,8 +20,8 @@ from dwd.objects.replication import set_destinations
 from dwd.regions.replication.read_through_server import LendBlock, LendVersion
 from dwd.regions.replication.tree import SendAgain, TellLeaves, TellSightings
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.unit.objects.lifecycle.test_lifecycle_worker import LaterClock
 
 SLOT = Slot(key="k", name=NULL_VERSION)

@@ -21,10 +21,10 @@ from dwd.regions.replication.delegation import Delegates
 from dwd.regions.replication.messages import PIPELINING_VERSION, Offer, OfferPiece, SendBlock
 from dwd.regions.replication.sender import Sender
 from dwd.regions.replication.throttle import Throttle
-from tests.fakes.meta_nodes import CLOCK
-from tests.fakes.regions import World, federation
-from tests.fakes.short_blocks import SHORT_BYTES, force_short_blocks
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.regions import World, federation
+from tests.support.fakes.short_blocks import SHORT_BYTES, force_short_blocks
+from tests.support.fakes.waiting import until
 
 BLOCKS, WINDOW = 20, 5
 BODY = os.urandom(BLOCKS * SHORT_BYTES)

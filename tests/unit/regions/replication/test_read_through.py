@@ -21,12 +21,12 @@ from dwd.objects.values import Caller, ObjectHeaders
 from dwd.regions.replication import payload_codec, read_through_client, read_through_pins, send_queues
 from dwd.regions.replication.read_through_server import LendBlock
 from dwd.regions.replication.seeded import SeedWatch
-from tests.fakes import short_blocks
-from tests.fakes.gateway import Gateway
-from tests.fakes.in_flight import InFlight
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, USER, clusters, federation
-from tests.fakes.waiting import until
+from tests.support.fakes import short_blocks
+from tests.support.fakes.gateway import Gateway
+from tests.support.fakes.in_flight import InFlight
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, USER, clusters, federation
+from tests.support.fakes.waiting import until
 from tests.unit.regions.replication.test_levels import configure, doors, refused
 
 

@@ -13,8 +13,8 @@ from dwd.api.admin.regions import RegionSpec, set_region
 from dwd.base.errors import InvalidArgument
 from dwd.base.regions import RegionState
 from dwd.regions.membership.core.config_changes import with_region
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import federation
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import federation
 from tests.unit.regions.replication.test_levels import configure, doors, refused
 
 

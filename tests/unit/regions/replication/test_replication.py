@@ -25,10 +25,10 @@ from dwd.objects.values import CompletedPart, ObjectHeaders, VersionRequest
 from dwd.regions.replication import send_queues, shard_config
 from dwd.regions.replication.lag import backlogs
 from dwd.regions.replication.messages import Offer, OfferPiece
-from tests.fakes import short_blocks
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, USER, Site, World, clusters, federation
-from tests.fakes.waiting import until
+from tests.support.fakes import short_blocks
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation
+from tests.support.fakes.waiting import until
 
 SIZES = (0, 100, 100_000, BLOCK_BYTES + 1)
 

@@ -26,13 +26,13 @@ from dwd.objects.documents import keep_document
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.replication.rollback import worker
 from dwd.regions.replication.rollback.watermarks import Uptime, Watermark
-from tests.fakes.regions import BUCKET, USER
-from tests.fakes.virtual_time import SeededRng, run_mortally
 from tests.sim.regions.links import Wan
 from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.report import Report
 from tests.sim.regions.site import Site
 from tests.sim.regions.world import all_regions
+from tests.support.fakes.regions import BUCKET, USER
+from tests.support.fakes.virtual_time import SeededRng, run_mortally
 
 Scenario = Callable[[Site, Site, Nemesis], Awaitable[None]]
 SETTLE_SECONDS = worker.TELL_SECONDS + 2 * worker.LOOK_SECONDS

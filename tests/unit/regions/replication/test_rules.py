@@ -12,9 +12,9 @@ from dwd.base.versions import Versioning
 from dwd.regions.replication import shard_config
 from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.lag import backlogs
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, federation
+from tests.support.fakes.waiting import until
 from tests.unit.regions.replication.test_levels import QUORUM, STATUS, configure, doors, refused, rule
 
 TAG = "<Tag><Key>far</Key><Value>yes</Value></Tag>"

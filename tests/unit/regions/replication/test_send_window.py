@@ -13,7 +13,7 @@ from dwd.regions.replication.block_pipeline import send_blocks
 from dwd.regions.replication.messages import TAKEN
 from dwd.regions.replication.send_window import BYTES_MAX, BYTES_MIN, GAIN, REQUESTS_MAX, SendWindow
 from dwd.regions.replication.throttle import Throttle
-from tests.fakes.virtual_time import VirtualClock, run_virtually
+from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
 CLOCK = VirtualClock()
 MEGABIT = 125_000

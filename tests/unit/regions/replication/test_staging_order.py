@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 from dwd.regions.replication.staging_order import StagingOrder
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 async def test_only_the_earliest_waiting_block_reads_the_shard() -> None:

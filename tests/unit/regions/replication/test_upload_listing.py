@@ -5,9 +5,9 @@ from __future__ import annotations
 from unittest.mock import patch
 
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.regions import BUCKET, USER
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET, USER
 from tests.unit.regions.replication.test_rollback import in_two_regions
 
 

@@ -23,9 +23,9 @@ from dwd.regions.membership.core.config_changes import with_region
 from dwd.regions.replication.messages import Offer
 from dwd.regions.strong import reconciler
 from dwd.regions.strong.messages import AskToVote
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.waiting import until
 from tests.unit.regions.replication.test_levels import configure, doors, refused, without
 
 LOCAL, NEW = {"x-dwd-consistency": "local"}, {"if-none-match": "*"}

@@ -25,9 +25,9 @@ from dwd.regions.failover.removal import RegionRemoveKind
 from dwd.regions.membership.core.config_changes import with_region
 from dwd.regions.replication.messages import TAKEN, Offer, OfferAnswer
 from dwd.regions.strong.messages import AskToEnact, AskToVote, AskVote, VoterReply
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, USER, World, federation
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, USER, World, federation
+from tests.support.fakes.waiting import until
 from tests.unit.regions.failover.test_failover_jobs import Run
 from tests.unit.regions.replication.test_levels import configure, doors, refused, three, without
 from tests.unit.regions.strong.test_strong_buckets import declare, lose, make_strong

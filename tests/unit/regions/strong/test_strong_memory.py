@@ -13,8 +13,8 @@ from dwd.meta.core.shard.strong.rows import KeyVote
 from dwd.regions.strong import vote_recovery
 from dwd.regions.strong.core.decrees import is_chosen
 from dwd.regions.strong.messages import AskMemory, AskVote
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import BUCKET, Site, World, federation
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, Site, World, federation
 from tests.unit.regions.replication.test_levels import configure, doors, refused, without
 from tests.unit.regions.strong.test_strong_buckets import make_strong, world
 

@@ -17,10 +17,10 @@ from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION
 from dwd.meta.core.shard.replication.conflict_commands import Keep
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.regions import BUCKET, USER
 from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET, USER
 from tests.unit.regions.replication.test_rollback import (
     SETTLE_SECONDS,
     caught_up,

@@ -14,9 +14,9 @@ from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.regions.settings import DEFAULT_ROWS, DELETED_KEYS_MAX
 from dwd.regions.strong.reconciler import StrongReconciler
 from dwd.regions.strong.unused_votes import UnusedVotes
-from tests.fakes.regions import BUCKET, USER
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET, USER
 from tests.unit.regions.replication.test_rollback import delete, in_two_regions, put
 from tests.unit.regions.strong.test_strong_old_disks import make_strong
 

@@ -12,7 +12,7 @@ from dwd.base.errors import Busy, NoSpace, StorageFailed
 from dwd.runtime.descriptors import RESERVED, Reserve
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.system_errors import translated, translated_sync
-from tests.descriptors import no_descriptors_left
+from tests.support.descriptors import no_descriptors_left
 
 
 @pytest.mark.parametrize("number", [errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS, errno.EAGAIN])

@@ -19,7 +19,7 @@ from dwd.runtime.undo_log import SECTOR_BYTES, UndoLog, drop_unsynced
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
 from dwd.testing.recording_files import RecordingFiles
-from tests.fakes.virtual_time import SeededRng
+from tests.support.fakes.virtual_time import SeededRng
 
 ROOT = Path("/")
 

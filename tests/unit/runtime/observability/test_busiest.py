@@ -10,7 +10,7 @@ from dwd.api.s3 import telemetry
 from dwd.runtime.observability import increments, metrics
 from dwd.runtime.observability.busiest import ABSENT_SECONDS, CANDIDATES_MAX, NAMED_MAX, OTHER, REVIEW_SECONDS, Busiest
 from dwd.runtime.observability.increments import IncrementMerger, Increments, IncrementTracker
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 class Gateway:

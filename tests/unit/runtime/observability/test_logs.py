@@ -16,7 +16,7 @@ from dwd.api.s3 import telemetry as s3
 from dwd.base.redaction import REDACTED
 from dwd.runtime.observability import logs, metrics, recent_lines
 from dwd.runtime.observability.logs import Level
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 class Terminal(io.StringIO):

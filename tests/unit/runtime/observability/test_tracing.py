@@ -19,9 +19,9 @@ from dwd.runtime.observability.metrics import Exemplar
 from dwd.runtime.observability.otlp.sender import QUEUE_BYTES_MAX, Sender
 from dwd.runtime.observability.otlp.spans import spans_of
 from dwd.runtime.observability.sampling import KEPT_PER_SECOND_MAX, Kept, Sampler
-from tests.fakes.collector import collecting
-from tests.fakes.manual_clock import EPOCH_MS, ManualClock
-from tests.fakes.waiting import until
+from tests.support.fakes.collector import collecting
+from tests.support.fakes.manual_clock import EPOCH_MS, ManualClock
+from tests.support.fakes.waiting import until
 
 
 class Gateway:

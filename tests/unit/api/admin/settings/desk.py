@@ -20,9 +20,9 @@ from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import calling
 from dwd.node.blocks.healing import follow_pace
 from dwd.pb.admin.v1 import settings_pb2 as pb
-from tests.fakes.memory_blocks import MemoryTopology, NodeTopology
-from tests.fakes.meta_nodes import CLOCK, Node, running, soon
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
+from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 
 
 def operator(name: str) -> Peer:

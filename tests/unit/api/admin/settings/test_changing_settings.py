@@ -29,9 +29,9 @@ from dwd.net.rpc.guard import calling
 from dwd.objects.settings import DEFAULT_ENCRYPTION
 from dwd.pb.admin.v1 import devices_pb2, heal_pb2, layout_pb2, lifecycle_pb2, profiles_pb2
 from dwd.pb.admin.v1 import settings_pb2 as pb
-from tests.fakes.memory_transport import MemoryNetwork
-from tests.fakes.meta_nodes import soon
-from tests.fakes.waiting import until
+from tests.support.fakes.memory_transport import MemoryNetwork
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.waiting import until
 from tests.unit.api.admin.settings.desk import Desk, moves, opened, operator, wishing
 
 EXPOSURE, PERIOD, PACE, TIER = "heal.exposure_minutes", "scrub.period", "heal.pace", "blocks.tier"

@@ -10,8 +10,8 @@ from dwd.features.alerting.channels.core.checks import checked
 from dwd.features.alerting.channels.core.notification import Action, AlertLine, Attachment, Notification, Outcome
 from dwd.features.alerting.channels.sender import deliver
 from dwd.features.alerting.core.rule import Severity
-from tests.fakes.manual_clock import EPOCH_MS, ManualClock
-from tests.fakes.vendors import Vendor
+from tests.support.fakes.manual_clock import EPOCH_MS, ManualClock
+from tests.support.fakes.vendors import Vendor
 
 PATIENT_SECONDS = 120.0
 DOWN = Notification(

@@ -18,7 +18,7 @@ from dwd.features.alerting.channels.core.notification import Refused, Retry
 from dwd.features.alerting.channels.sender import reach_of
 from dwd.features.alerting.core.matchers import all_match, parse_matchers
 from dwd.features.alerting.core.rule import Severity
-from tests.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.manual_clock import EPOCH_MS
 
 KEY = Secrets(key="SECRET" + "0" * 26)
 URL = Secrets(url="https://Hooks.Example.com:443/T0/SECRET?sig=abc")

@@ -13,8 +13,8 @@ import pytest
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Mail, Secrets
 from dwd.features.alerting.channels.core.notification import Delivered, Notification, Outcome, Refused, Retry
 from dwd.features.alerting.channels.sender import deliver
-from tests.fakes.mail_server import MailServer
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.mail_server import MailServer
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.features.alerting.channels.samples import DOWN, PATIENT_SECONDS, PDF, REPORT, RESOLVED, filled
 
 MAIL = Mail(sender="dwd@storage.a-rather-long-name.example.com", recipients=("a@x.example", "b@x.example"), user="dwd")

@@ -16,10 +16,10 @@ from dwd.features.alerting.channels.heartbeat import HeartbeatWorker
 from dwd.features.alerting.channels.lazy_sender import ChannelSender
 from dwd.features.alerting.channels.store import ChannelStore
 from dwd.features.alerting.core.matchers import parse_matchers
-from tests.fakes.meta_nodes import CLOCK
-from tests.fakes.object_node import ObjectNode, object_node
-from tests.fakes.vendors import Hook, OpsGenie
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.vendors import Hook, OpsGenie
+from tests.support.fakes.waiting import until
 from tests.unit.features.alerting.channels.samples import DOWN, channel_to
 
 

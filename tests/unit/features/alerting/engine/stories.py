@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from dwd.features.alerting.core.matchers import parse_matchers
 from dwd.features.alerting.engine.core import policies, silences, states
 from dwd.features.alerting.engine.core.values import Policy, Silence, Step
-from tests.fakes.alert_cluster import CHAT, PAGER, TEST_RULES, AlertCluster
-from tests.fakes.virtual_time import run_mortally
+from tests.support.fakes.alert_cluster import CHAT, PAGER, TEST_RULES, AlertCluster
+from tests.support.fakes.virtual_time import run_mortally
 
 SETTLED = 15
 """In so many seconds an alert of the test rules fires, or is resolved, and that is delivered."""

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.ids import NodeId
 from dwd.features.alerting.engine.quorum import ControlQuorum
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 
 
 @pytest.mark.parametrize("is_full", [False, True])

@@ -14,7 +14,7 @@ from dwd.features.alerting.core.matchers import parse_matchers
 from dwd.features.alerting.engine.core import incidents, policies, silences, states
 from dwd.features.alerting.engine.core.values import Silence
 from dwd.features.alerting.engine.store import maintenance_windows
-from tests.fakes.alert_cluster import CHAT, DISK, NODE, PAGER, AlertCluster, Receiver
+from tests.support.fakes.alert_cluster import CHAT, DISK, NODE, PAGER, AlertCluster, Receiver
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, escalate, silence, states_of, story
 
 

@@ -22,7 +22,7 @@ from dwd.features.alerting.channels.core.notification import (
 from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core import outbox, overrides
 from dwd.features.alerting.engine.core.values import RuleOverride
-from tests.fakes.alert_cluster import CHAT, DISK, NODE, TEST_RULES, AlertCluster
+from tests.support.fakes.alert_cluster import CHAT, DISK, NODE, TEST_RULES, AlertCluster
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, silence, states_of, story
 
 

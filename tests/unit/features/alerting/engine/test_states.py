@@ -18,7 +18,7 @@ from dwd.features.alerting.engine.core.response import ResponseTimes
 from dwd.features.alerting.engine.core.values import RuleOverride
 from dwd.features.alerting.why import explained
 from dwd.features.alerting.wiring import alert_service
-from tests.fakes.alert_cluster import DISK, NODE, TEST_RULES, AlertCluster, AlertNode
+from tests.support.fakes.alert_cluster import DISK, NODE, TEST_RULES, AlertCluster, AlertNode
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, states_of, story
 
 

@@ -12,9 +12,9 @@ from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.recorder import Recorder
 from dwd.features.audit.recording.spool import Spool
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.alert_bench import Bench
-from tests.fakes.audit_nodes import act, audit_nodes
-from tests.fakes.proofs import proves
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.audit_nodes import act, audit_nodes
+from tests.support.fakes.proofs import proves
 from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
 
 

@@ -57,16 +57,16 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
-from tests.fakes import sql_service
-from tests.fakes.advisory_sources import osv
-from tests.fakes.alert_bench import Bench
-from tests.fakes.features import FakeContext
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_nodes import CLOCK, CLUSTER, add_node, running, soon
-from tests.fakes.object_node import object_node
-from tests.fakes.proofs import proves
-from tests.fakes.raft_cluster import GROUP, TestCluster
-from tests.fakes.waiting import until
+from tests.support.fakes import sql_service
+from tests.support.fakes.advisory_sources import osv
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_nodes import CLOCK, CLUSTER, add_node, running, soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.proofs import proves
+from tests.support.fakes.raft_cluster import GROUP, TestCluster
+from tests.support.fakes.waiting import until
 from tests.unit.blocks.devices.test_device_faults import rig
 from tests.unit.features.backup.maintenance.conftest import Keep, keep  # noqa: F401 - a fixture
 from tests.unit.features.compliance.enforcement.conftest import Clinic, clinic, spec  # noqa: F401 - a fixture

@@ -18,8 +18,8 @@ from dwd.features.alerting.evaluator import PAUSE_SECONDS, SETTLE_SECONDS, Evalu
 from dwd.features.alerting.rules.signals import DAY, HOUR, MEMBER_DOWN, WEEK
 from dwd.features.alerting.rules.table import all_rules
 from dwd.runtime.observability.query import NOW, Answer, Query, Span
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_history import MemoryHistory
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_history import MemoryHistory
 
 RULE = {rule.name: rule for rule in all_rules()}
 N2 = (("node", "n2"),)

@@ -18,8 +18,8 @@ from dwd.meta.core.control.commands import SetNodeLiveness
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.rows import Liveness
 from dwd.pb.admin.v1 import consensus_pb2 as pb
-from tests.fakes.meta_nodes import CLOCK, add_node, soon
-from tests.fakes.object_node import object_node
+from tests.support.fakes.meta_nodes import CLOCK, add_node, soon
+from tests.support.fakes.object_node import object_node
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from dwd.base.formats.audit.merkle import Tree
 from dwd.base.formats.audit.records import GENESIS, record_hash
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import ClusterId, Stamp
-from tests.sampling import examples
+from tests.support.sampling import examples
 
 ACT = AuditEvent(at_ms=258, kind=Kind.READ, outcome=Outcome.OK, action="a", user="jö", detail="d")
 GOLDEN = bytes.fromhex("01 0000000000000102 0004 0002 0001 0000 0003" + "0000" * 10 + "0001") + "readokajöd".encode()

@@ -20,13 +20,13 @@ from dwd.features.audit.wiring import install_audit_hook
 from dwd.meta.core.control.commands import SetSetting
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
-from tests.fakes.alert_bench import Bench
-from tests.fakes.audit_nodes import AuditNode, act, audit_nodes, settled
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.proofs import proves
-from tests.fakes.waiting import until
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes, settled
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.proofs import proves
+from tests.support.fakes.waiting import until
 from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
 
 

@@ -24,9 +24,9 @@ from dwd.meta.core.audit.commands import AppendActs, GetTrailHead, SelectRecords
 from dwd.meta.core.receipt import Receipt
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.fakes.audit_nodes import act
-from tests.fakes.meta_group import Group
-from tests.fakes.virtual_time import VirtualClock, run_virtually
+from tests.support.fakes.audit_nodes import act
+from tests.support.fakes.meta_group import Group
+from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
 CLOCK = VirtualClock()
 SPOOL = Path("/audit")

@@ -15,9 +15,9 @@ from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.retention.anchors.registry import Anchors
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
-from tests.fakes.audit_nodes import AuditNode, act, audit_nodes, raise_control
-from tests.fakes.audit_retention_node import UNUSED, exported
-from tests.fakes.meta_nodes import CLOCK
+from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes, raise_control
+from tests.support.fakes.audit_retention_node import UNUSED, exported
+from tests.support.fakes.meta_nodes import CLOCK
 
 
 async def rooted(node: AuditNode) -> None:

@@ -19,11 +19,11 @@ from dwd.features.audit.recording.ports import AuditReader
 from dwd.meta.core.audit.chunks import join_events
 from dwd.meta.core.audit.commands import VERSION
 from dwd.meta.records import Records
-from tests.fakes.audit_nodes import AuditNode, act, audit_nodes, raise_control, settled
-from tests.fakes.manual_clock import EPOCH_MS
-from tests.fakes.memory_audit_log import MemoryAuditLog, tree_root
-from tests.fakes.meta_nodes import CLOCK, add_node, soon
-from tests.fakes.waiting import until
+from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes, raise_control, settled
+from tests.support.fakes.manual_clock import EPOCH_MS
+from tests.support.fakes.memory_audit_log import MemoryAuditLog, tree_root
+from tests.support.fakes.meta_nodes import CLOCK, add_node, soon
+from tests.support.fakes.waiting import until
 
 ACTS = [
     act(

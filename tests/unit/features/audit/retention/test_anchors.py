@@ -26,14 +26,14 @@ from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.server import Server
 from dwd.objects.values import VersionRequest
 from dwd.runtime.clock import SystemRng
-from tests.fakes.alert_bench import Bench
-from tests.fakes.audit_retention_node import Kept, retention_node
-from tests.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.proofs import proves
-from tests.fakes.regions import clusters
-from tests.fakes.scripted_server import Scripted, scripted
-from tests.fakes.timestamp_authority import Authority, timestamp_authority
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.audit_retention_node import Kept, retention_node
+from tests.support.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.proofs import proves
+from tests.support.fakes.regions import clusters
+from tests.support.fakes.scripted_server import Scripted, scripted
+from tests.support.fakes.timestamp_authority import Authority, timestamp_authority
 from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
 
 

@@ -18,9 +18,9 @@ from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.reports.builder import reports
-from tests.fakes.audit_retention_node import act, exported, hot_history
-from tests.fakes.features import FakeContext
-from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.audit_retention_node import act, exported, hot_history
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
 
 
 @pytest.fixture

@@ -24,8 +24,8 @@ from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.objects.bodies import GivenBody
 from dwd.objects.transfer.own_bucket import TRANSFER
 from dwd.objects.values import ObjectHeaders, ObjectInfo
-from tests.fakes.audit_retention_node import Kept, act, exported, retention_node
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.audit_retention_node import Kept, act, exported, retention_node
+from tests.support.fakes.meta_nodes import soon
 
 
 @pytest.fixture

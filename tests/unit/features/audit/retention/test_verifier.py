@@ -22,8 +22,8 @@ from dwd.base.formats.audit.events import TEXT_FIELDS, encode_event
 from dwd.base.formats.audit.records import Record, chained
 from dwd.base.formats.audit.verifier import CLOSING_PREFIX, Broken, Fault, Verifier, verify
 from dwd.features.audit.retention.proofs import prove
-from tests.fakes.audit_retention_node import act, exported, hot_history
-from tests.fakes.memory_audit_log import MemoryAuditLog, tree_root
+from tests.support.fakes.audit_retention_node import act, exported, hot_history
+from tests.support.fakes.memory_audit_log import MemoryAuditLog, tree_root
 
 ODD = 'k\u00e4se "\\\n\U0001f600'
 GOLDEN = Path(__file__).parent / "testdata"

@@ -12,8 +12,8 @@ from dwd.base.json_form import from_json
 from dwd.features.audit.siem.core import syslog
 from dwd.features.audit.siem.core.sinks import Sink, SinkKind, checked, vendor_port
 from dwd.features.audit.siem.delivery import with_message_size, with_port
-from tests.fakes.audit_nodes import act
-from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.audit_nodes import act
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
 
 SYSLOG = Sink(name="soc", kind=SinkKind.SYSLOG, endpoint="tls://logs:6514")
 

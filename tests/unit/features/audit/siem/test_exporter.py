@@ -23,15 +23,15 @@ from dwd.features.audit.siem.exporter import BACK_OFF_SECONDS_MAX, BATCH_RECORDS
 from dwd.features.audit.siem.store import SinkStore
 from dwd.net.keys.keyring import new_keyring
 from dwd.runtime.tasks import Tasks
-from tests.fakes.alert_bench import Bench
-from tests.fakes.audit_nodes import act
-from tests.fakes.audit_retention_node import Kept
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK
-from tests.fakes.object_node import object_node
-from tests.fakes.proofs import proves
-from tests.fakes.sinks import Elastic, Splunk
-from tests.fakes.waiting import until
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.audit_nodes import act
+from tests.support.fakes.audit_retention_node import Kept
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.proofs import proves
+from tests.support.fakes.sinks import Elastic, Splunk
+from tests.support.fakes.waiting import until
 from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
 
 

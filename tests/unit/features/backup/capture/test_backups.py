@@ -46,11 +46,11 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
 from dwd.pb.admin.v1 import backups_pb2 as pb
 from dwd.runtime.pacing import PACE_FULL
-from tests.fakes.dr_node import DrNode, backup_kinds, dr_node
-from tests.fakes.features import FakeContext
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import USER, later
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.dr_node import DrNode, backup_kinds, dr_node
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import USER, later
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 
 BUCKETS = ("apples", "zebras")
 """They lie in different shards."""

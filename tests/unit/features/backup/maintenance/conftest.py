@@ -27,10 +27,10 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import repositories_pb2 as pb
-from tests.fakes.dr_node import DrNode, backup_kinds, dr_node
-from tests.fakes.features import FakeContext
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import USER
+from tests.support.fakes.dr_node import DrNode, backup_kinds, dr_node
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import USER
 
 BUCKET = "apples"
 

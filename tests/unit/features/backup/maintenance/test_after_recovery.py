@@ -10,7 +10,7 @@ from dwd.api.admin.recoveries import PREFIX
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.status import status_of
 from dwd.meta.core.control.commands import SetSetting
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 

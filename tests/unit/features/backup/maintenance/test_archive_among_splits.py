@@ -18,9 +18,9 @@ from dwd.features.backup.catalogue.entries import Policy, gaps, policies
 from dwd.features.backup.core.saved import Scope
 from dwd.meta.core.shard.changelog.commands import GetHolds, TrimHistory
 from dwd.runtime.pacing import PACE_FULL
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import USER
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import USER
+from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import BUCKET, Keep
 from tests.unit.features.backup.restore import test_among_splits
 

@@ -27,7 +27,7 @@ from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import Schedule, Scheduler, schedules
 from dwd.features.backup.startup import lacks_directory
 from dwd.runtime.private_files import write_private
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 YEAR_MS = 365 * 86_400_000

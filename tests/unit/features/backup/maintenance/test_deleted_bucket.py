@@ -17,8 +17,8 @@ from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import USER, later
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import USER, later
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 

@@ -23,7 +23,7 @@ from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.meta.core.control.job_rows import JobState
 from dwd.objects.s3client.core.refusals import refusal
 from dwd.runtime.pacing import PACE_FULL
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 

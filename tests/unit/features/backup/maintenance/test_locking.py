@@ -12,9 +12,9 @@ from dwd.features.backup.catalogue.entries import written
 from dwd.features.backup.maintenance import lock_job
 from dwd.features.backup.repository.inventory import files_of
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
-from tests.fakes.meta_nodes import soon
-from tests.fakes.waiting import until
-from tests.job_harness.on_real_node import kill_at_each_change
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.waiting import until
+from tests.support.jobs.on_real_node import kill_at_each_change
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 

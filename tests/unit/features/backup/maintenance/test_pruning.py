@@ -23,8 +23,8 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import written
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
-from tests.fakes.meta_nodes import soon
-from tests.fakes.waiting import until
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 

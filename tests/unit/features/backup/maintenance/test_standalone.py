@@ -24,9 +24,9 @@ from dwd.meta.core.control.rows import AtRest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
 from dwd.runtime.private_files import write_private
-from tests.fakes.features import FakeContext
-from tests.fakes.meta_nodes import soon
-from tests.fakes.regions import USER
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import USER
 from tests.unit.dwctl.conftest import Ran, dwctl
 from tests.unit.features.backup.maintenance.conftest import BUCKET, Keep, flip
 

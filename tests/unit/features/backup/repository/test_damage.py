@@ -28,8 +28,8 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
 from dwd.meta.core.shard.replication.rows import ContentPart
-from tests.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
-from tests.fakes.lying_target import LyingTarget
+from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
+from tests.support.fakes.lying_target import LyingTarget
 
 ROOT = Path(__file__).parent / "golden" / "1"
 GOLDEN = {str(file.relative_to(ROOT)): file.read_bytes() for file in sorted(ROOT.rglob("*")) if file.is_file()}

@@ -16,7 +16,7 @@ from dwd.objects.s3client.core.requests import Signer
 from dwd.objects.s3client.executor import RequestExecutor
 from tests.contract.remote_bucket_contract import code_of
 from tests.contract.test_targets import on_s3
-from tests.fakes.gateway import gateway
+from tests.support.fakes.gateway import gateway
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 
 from dwd.features.backup.repository.targets import directory, s3
 from dwd.runtime.silence import note_progress
-from tests.fakes.virtual_time import run_virtually
+from tests.support.fakes.virtual_time import run_virtually
 
 
 def test_s3_target_waits_while_bytes_arrive() -> None:

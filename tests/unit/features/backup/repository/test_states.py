@@ -21,9 +21,9 @@ from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.writer import open_writer
 from dwd.features.backup.restore.core.spec import parse_at, time_of
 from dwd.meta.core.shard.replication.rows import Content
-from tests.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
-from tests.fakes.lying_target import LyingTarget
-from tests.sampling import examples
+from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
+from tests.support.fakes.lying_target import LyingTarget
+from tests.support.sampling import examples
 
 VERSIONS = st.builds(
     version,

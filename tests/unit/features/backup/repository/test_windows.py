@@ -11,9 +11,9 @@ from dwd.base.errors import Unavailable
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.runtime.concurrency import for_each_concurrent
-from tests.fakes.backup_data import data_of, new_writer
-from tests.fakes.in_flight import InFlight
-from tests.fakes.waiting import until
+from tests.support.fakes.backup_data import data_of, new_writer
+from tests.support.fakes.in_flight import InFlight
+from tests.support.fakes.waiting import until
 
 BLOBS = {bytes([number]) for number in range(16)}
 

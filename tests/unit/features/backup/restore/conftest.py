@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from dwd.base.ids import ClusterId
-from tests.fakes.dr_node import dr_node
-from tests.fakes.meta_nodes import soon
-from tests.fakes.restore_site import OWNER, Site, kinds_of
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.restore_site import OWNER, Site, kinds_of
 
 
 @pytest.fixture

@@ -32,10 +32,10 @@ from dwd.meta.core.shard.restore.trackers import DELETIONS_ONLY
 from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.core.headers import DEFAULT
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import CLOCK, SHARD, soon
-from tests.fakes.regions import later
-from tests.fakes.restore_site import OWNER, Site
-from tests.job_harness.on_real_node import kill_at_each_change
+from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
+from tests.support.fakes.regions import later
+from tests.support.fakes.restore_site import OWNER, Site
+from tests.support.jobs.on_real_node import kill_at_each_change
 from tests.unit.features.backup.restore.test_restoring import BLOCK, SEALED, keep_versions, upload
 
 

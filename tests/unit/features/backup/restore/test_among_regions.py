@@ -14,9 +14,9 @@ from dwd.meta.core.shard.restore.commands import (
     SoughtVersion,
     VersionPlacement,
 )
-from tests.fakes.meta_nodes import SHARD, soon
-from tests.fakes.regions import BUCKET, federation
-from tests.fakes.restore_site import OWNER
+from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.regions import BUCKET, federation
+from tests.support.fakes.restore_site import OWNER
 
 JOB = JobId(1)
 

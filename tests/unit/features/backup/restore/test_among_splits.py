@@ -21,9 +21,9 @@ from dwd.meta.core.control.commands import BeginResharding
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
-from tests.fakes.meta_nodes import CLOCK, SHARD, soon
-from tests.fakes.restore_site import Site
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
+from tests.support.fakes.restore_site import Site
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 from tests.unit.features.backup.restore.test_again import failed_restore
 
 BODIES = {key: key.encode() * 40_000 for key in "abyz"}

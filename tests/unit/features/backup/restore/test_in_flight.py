@@ -7,9 +7,9 @@ import os
 import pytest
 
 from dwd.features.backup.restore import instant, version_writer
-from tests.fakes.in_flight import InFlight
-from tests.fakes.restore_site import Site
-from tests.fakes.short_blocks import DATA, SHORT_BYTES, force_short_blocks
+from tests.support.fakes.in_flight import InFlight
+from tests.support.fakes.restore_site import Site
+from tests.support.fakes.short_blocks import DATA, SHORT_BYTES, force_short_blocks
 
 
 @pytest.mark.slow

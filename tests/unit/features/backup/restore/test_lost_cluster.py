@@ -66,11 +66,11 @@ from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.dr_node import dr_node
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.regions import later
-from tests.fakes.restore_site import OWNER, Site, kinds_of
-from tests.job_harness.on_real_node import kill_at_each_change
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import later
+from tests.support.fakes.restore_site import OWNER, Site, kinds_of
+from tests.support.jobs.on_real_node import kill_at_each_change
 
 HOOK, SECRETS = Channel(name="hook", kind=Kind.WEBHOOK), Secrets(url="https://hook.example/x", key="k")
 SINK = Sink(name="siem", kind=SinkKind.SPLUNK, endpoint="https://siem.example:8088", cursor=Cursor(next=900))

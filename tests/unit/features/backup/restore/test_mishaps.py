@@ -21,10 +21,10 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.shard.commands import ReplaceBlock
 from dwd.meta.jobs.runner import JobRunner
 from dwd.runtime.pacing import PACE_FULL
-from tests.fakes.meta_nodes import CLOCK, SHARD, soon
-from tests.fakes.regions import later
-from tests.fakes.restore_site import Site
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
+from tests.support.fakes.regions import later
+from tests.support.fakes.restore_site import Site
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 
 LARGE = bytes(range(256)) * 100
 CONTINUOUS = Policy(repo="vault", continuous=True, urgent=True)

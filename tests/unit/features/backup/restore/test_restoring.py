@@ -35,9 +35,9 @@ from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, Precondition
-from tests.fakes import short_blocks
-from tests.fakes.meta_nodes import soon
-from tests.fakes.restore_site import OWNER, Site
+from tests.support.fakes import short_blocks
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.restore_site import OWNER, Site
 
 BLOCK, LARGE = os.urandom(40_000), os.urandom(5 * MIB)
 SEALED = Encryption(mode=EncryptionMode.CLUSTER)

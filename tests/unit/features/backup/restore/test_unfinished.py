@@ -39,8 +39,8 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.objects.core.headers import DEFAULT
 from dwd.runtime.worker import Progress
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.restore_site import OWNER, Site
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.restore_site import OWNER, Site
 from tests.unit.features.backup.restore.test_restoring import BLOCK, HELD, keep_versions
 
 

@@ -19,9 +19,9 @@ from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import Caller, ObjectHeaders, ObjectInfo, VersionRequest
-from tests.fakes.meta_nodes import soon
-from tests.fakes.object_node import ObjectNode
-from tests.fakes.solo_job import SoloJob
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import ObjectNode
+from tests.support.fakes.solo_job import SoloJob
 
 OWNER = Caller(user="u", access_key="k", admin=False)
 ADMIN = Caller(user="u", access_key="k", admin=True)

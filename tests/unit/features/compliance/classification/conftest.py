@@ -11,8 +11,8 @@ import pytest
 from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.objects.service import ObjectService
 from dwd.runtime.clock import SystemRng
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.features.compliance.classification.acting import OWNER
 
 

@@ -16,10 +16,10 @@ from dwd.meta.core.control.commands import CreateAccessKey
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.net.middleware.request import Interface, Request
 from dwd.net.pki.renewal import Life
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_group import CLUSTER
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.features.compliance.classification.acting import Job, hold, keys, label, refused, setting
 
 SCOPE = Scope(framework=Framework.SOC2, bucket="bkt")

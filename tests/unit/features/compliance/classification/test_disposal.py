@@ -26,11 +26,11 @@ from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, GetObject
 from dwd.objects.values import CopySource
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_group import CLUSTER
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.features.compliance.classification.acting import (
     ADMIN,
     OWNER,

@@ -10,7 +10,7 @@ from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
 from dwd.features.compliance.classification.disposal.backups import backups_holding
 from dwd.meta.records import numbered
-from tests.fakes.dr_node import dr_node
+from tests.support.fakes.dr_node import dr_node
 
 
 async def test_backups_since_the_write_are_named_with_their_retention(tmp_path: Path) -> None:

@@ -29,10 +29,10 @@ from dwd.meta.core.shard.commands import AckGc, PutObject
 from dwd.meta.core.shard.queries import GcPage, GetObject, ListVersions
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_group import CLUSTER
-from tests.job_harness.harness import Scenario, survive
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.features.compliance.classification.test_disposal import DISK
 from tests.unit.objects.bulk_delete.test_harm import NOBODY, TwoShards, epoch, held
 

@@ -16,9 +16,9 @@ from dwd.objects.bulk_delete.core.spec import EMPTY
 from dwd.objects.bulk_delete.job import EmptyingKind
 from dwd.objects.service import ObjectService
 from dwd.objects.values import Caller
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.features.compliance.classification.acting import (
     ADMIN,
     OWNER,

@@ -20,9 +20,9 @@ from dwd.features.compliance.classification.classifier import Classifier
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.features.compliance.enforcement.ended_protections import ACTION, EndedProtections
 from dwd.meta.core.control.commands import SetBucketDocument
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.features.compliance.classification.acting import OWNER, hold, label, put, refused, retain, setting
 from tests.unit.features.compliance.classification.test_keeping import destroy
 

@@ -13,9 +13,9 @@ from dwd.base.regions import RegionState
 from dwd.features.compliance.classification.api import servicer
 from dwd.features.compliance.classification.classifier import Classifier
 from dwd.pb.admin.v1 import classes_pb2 as pb
-from tests.fakes.regions import BUCKET
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
+from tests.support.fakes.regions import BUCKET
 from tests.unit.regions.conflicts.test_retention import lose
 from tests.unit.regions.replication.test_rollback import SETTLE_SECONDS, in_two_regions
 

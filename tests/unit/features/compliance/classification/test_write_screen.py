@@ -15,8 +15,8 @@ from dwd.features.compliance.classification.write_screen import CARD_NUMBER, UNC
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Claim, CompletedPart, CopySource, ObjectHeaders
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode
 from tests.unit.features.compliance.classification.acting import CARD, MASKED, OWNER, keys, label, put, refused, setting
 
 HL7 = b"MSH|^~\\&|lab\rPID|1||Doe"

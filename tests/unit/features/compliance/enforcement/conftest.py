@@ -35,10 +35,10 @@ from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.service import ObjectService
 from dwd.objects.values import Caller
-from tests.fakes.dr_node import dr_node
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_nodes import CLOCK, soon
 
 PHI = Scope(framework=Framework.HIPAA, bucket="phi")
 OWNER = Caller(user="clinic", access_key="", admin=False)

@@ -22,8 +22,8 @@ from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.core.forms import sheet_of
 from dwd.features.compliance.reports.core.report import NOTICE, Origin, Period, Report
 from dwd.meta.records import Records, numbered
-from tests.fakes.audit_retention_node import hot_history
-from tests.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.audit_retention_node import hot_history
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.unit.features.compliance.enforcement.conftest import PHI, Clinic
 from tests.unit.features.compliance.enforcement.test_assessor import BROKEN, Told
 

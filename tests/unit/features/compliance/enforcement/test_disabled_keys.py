@@ -19,8 +19,8 @@ from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
-from tests.fakes.features import FakeContext
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.features import FakeContext
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic
 
 

@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 from dwd.features.compliance import metrics
 from dwd.features.compliance.startup import export_gauges
-from tests.fakes.features import FakeContext
+from tests.support.fakes.features import FakeContext
 from tests.unit.features.compliance.enforcement.conftest import Clinic
 
 

@@ -14,7 +14,7 @@ from dwd.meta.core.control.commands import CreateAccessKey
 from dwd.meta.records import Records
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
 from dwd.net.middleware.request import Effect
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, Clinic, by_jane, spec
 
 REASON = "the patient is in surgery"

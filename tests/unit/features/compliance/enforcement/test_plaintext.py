@@ -11,7 +11,7 @@ from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic
 
 EVERYWHERE = Scope(framework=PHI.framework)

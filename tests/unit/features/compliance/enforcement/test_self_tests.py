@@ -39,7 +39,7 @@ from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.documents import keep_document
 from dwd.objects.values import ListRequest
-from tests.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic, spec
 
 SelfTest = Callable[[Scope], Awaitable[str]]

@@ -9,7 +9,7 @@ from dwd.features.compliance.startup import logoff_seconds
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.rows import TokenRole
 from dwd.net.middleware.request import Effect, Interface
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import Clinic, by_jane, by_operator
 
 

@@ -13,8 +13,8 @@ from dwd.features.compliance.enforcement.repairs import REPAIR_REPORTED_SECONDS
 from dwd.features.compliance.enforcement.settings_watch import BROKEN, KIND, REPAIRED
 from dwd.meta.records import Records
 from dwd.net.pki.renewal import Life
-from tests.fakes.meta_group import CLUSTER
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic, by_jane
 
 

@@ -28,7 +28,7 @@ from dwd.net.pki.renewal import Life
 from dwd.objects.credentials import ControlCredentials
 from dwd.runtime.config.sections import Listen, Tls
 from dwd.runtime.config.values import Address
-from tests.fakes.features import FakeContext
+from tests.support.fakes.features import FakeContext
 from tests.unit.features.compliance.enforcement.conftest import by_jane, spec
 
 

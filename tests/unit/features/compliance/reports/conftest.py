@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from dwd.meta.client import MetaClient
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import CLOCK
-from tests.fakes.object_node import object_node
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.object_node import object_node
 
 
 class Calendar(ManualClock):

@@ -18,7 +18,7 @@ from dwd.features.audit.recording.core.queries import MATCHED
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.library import library
-from tests.cli.stage import root
+from tests.support.cli.stage import root
 
 ROOT = Path(__file__).parents[5]
 

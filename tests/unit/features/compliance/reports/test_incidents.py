@@ -18,8 +18,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.state import BLOB_BYTES_MAX
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import soon
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import soon
 
 SCOPE = Scope(framework=Framework.ISO27001)
 

@@ -34,9 +34,9 @@ from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.keyring import new_keyring
 from dwd.objects.access.stored_format import BLOCK, OWNERSHIP, POLICY, REMOVED
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.memory_audit_log import MemoryAuditLog
-from tests.fakes.meta_nodes import CLUSTER, soon
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.fakes.meta_nodes import CLUSTER, soon
 
 SCOPE = Scope(framework=Framework.SOC2)
 

@@ -14,7 +14,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.features.sql.core.answers import Batch, Column
 from dwd.features.sql.core.statements import Encoding, Mode, Value
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_worker import Sql
 
 JSON_EDGES = {
     "170141183460469231731687303715884105727::hugeint": 2**127 - 1,

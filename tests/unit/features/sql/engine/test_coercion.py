@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.features.sql.core.statements import Dialect, Value
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_worker import Sql
 
 ROW = "(select 3 qty, 2.50 price, date '2024-01-01' d, timestamp '2024-01-01 10:00' ts, '2.50' word)"
 TRUE: dict[str, Value] = {

@@ -31,8 +31,8 @@ from dwd.features.sql.engine.channel import Channel, Frame
 from dwd.features.sql.engine.execution import Execution
 from dwd.features.sql.engine.source_server import OPEN_SCANS_MAX, SourceServer
 from dwd.features.sql.engine.template import Worker
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.sql_worker import MemoryFiles, sources_of
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.sql_worker import MemoryFiles, sources_of
 
 LIMITS = Limits(scanned_bytes=100)
 HEAD = to_json(Head(columns=()))

@@ -25,8 +25,8 @@ from dwd.features.sql.engine import template
 from dwd.features.sql.engine.pool import KEPT_FREE_BYTES, START_SECONDS, WorkerPool
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.processes import resident_bytes
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.sql_worker import PATIENT, Sql, collect, sources_of
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.sql_worker import PATIENT, Sql, collect, sources_of
 
 ENDLESS = "select sum(a.range + b.range) from range(1000000000) a, range(1000000) b"
 SPILLING = "select count(*) from (select md5(range::varchar) m from range(1000000) group by m)"

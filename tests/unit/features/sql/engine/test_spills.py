@@ -15,7 +15,7 @@ from dwd.features.sql.core.statements import Limits
 from dwd.features.sql.worker import database
 from dwd.features.sql.worker.files.system import FoundFiles
 from dwd.features.sql.worker.spills import DIRECTORY, PAGE_BYTES, STORED_BYTES, Spills
-from tests.fakes.sql_worker import PATIENT, Sql
+from tests.support.fakes.sql_worker import PATIENT, Sql
 
 
 def fail(error: DwError) -> NoReturn:

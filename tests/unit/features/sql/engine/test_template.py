@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_worker import Sql
 
 THREADS = """
 import os

@@ -21,8 +21,8 @@ from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Interface, Request
 from dwd.objects.values import Caller, ObjectHeaders
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.objects.bodies import ADMIN, BytesBody
 
 

@@ -10,8 +10,8 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.core.statements import Dialect, Statement
 from dwd.features.sql.guard.check import check
-from tests.fakes.sql_in_process import InProcess
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_in_process import InProcess
+from tests.support.fakes.sql_worker import Sql
 
 FILES = {"b/t.csv": b"Id,Qty\n1,9\n2,n/a\n"}
 

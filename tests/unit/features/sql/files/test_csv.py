@@ -15,8 +15,8 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.frames import NOTICES_MAX
 from dwd.features.sql.worker.files.csv_layout import examine
 from dwd.features.sql.worker.files.csv_lines import Dialect, LineNormalizer, refusing_totals
-from tests.fakes.sql_in_process import InProcess
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_in_process import InProcess
+from tests.support.fakes.sql_worker import Sql
 
 CLEAN = "city,price\nKöln €,1234.5\nLyon,7\n"
 SAVED = {

@@ -18,9 +18,9 @@ from dwd.objects import read
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, ObjectHeaders
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.meta_nodes import soon
-from tests.fakes.waiting import until
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.waiting import until
 from tests.unit.features.sql.files.conftest import OWNER, Lake, operator, user
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 

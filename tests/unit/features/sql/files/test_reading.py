@@ -16,8 +16,8 @@ import zstandard
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.worker.files.system import OpenFile
-from tests.fakes.lying_files import lies
-from tests.fakes.sql_worker import MemoryFiles, Sql
+from tests.support.fakes.lying_files import lies
+from tests.support.fakes.sql_worker import MemoryFiles, Sql
 
 CSV, LINES = b"a,b\n1,x\n2,y\n", b'{"a":1,"b":"x"}\n{"a":2,"b":"y"}\n'
 GROUPS, GROUP_ROWS = 10, 20_000

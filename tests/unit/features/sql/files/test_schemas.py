@@ -15,9 +15,9 @@ from dwd.base.errors import DwError
 from dwd.features.sql.worker.files import parquet_reader
 from dwd.features.sql.worker.files.json_fractions import with_long_fractions_quoted
 from dwd.features.sql.worker.files.source import SEPARATE_COLUMNS_MAX
-from tests.fakes.lying_files import parquet
-from tests.fakes.sql_in_process import InProcess
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.lying_files import parquet
+from tests.support.fakes.sql_in_process import InProcess
+from tests.support.fakes.sql_worker import Sql
 
 FORMATS = ("parquet", "csv", "json")
 

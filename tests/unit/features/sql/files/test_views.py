@@ -17,7 +17,7 @@ from dwd.features.sql.files.views import Views, new_view
 from dwd.features.sql.ports import Requester
 from dwd.meta.core.control.rows import Role
 from dwd.meta.records import Records
-from tests.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.unit.features.sql.files.conftest import OWNER, Lake, operator, user
 
 

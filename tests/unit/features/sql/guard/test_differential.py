@@ -16,8 +16,8 @@ from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.core.statements import Statement, Value
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Vocabulary
-from tests.sampling import examples
 from tests.sql_corpus import ordinary
+from tests.support.sampling import examples
 
 NAMES = (*ordinary.TABLES, "lines")
 CATALOGUE = Catalogue(views=tuple(View(name=name, pattern="", format="") for name in NAMES))

@@ -7,7 +7,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import position
 from dwd.features.sql.core.findings import InjectionFinding, Technique
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_worker import Sql
 
 
 def test_a_payload_in_a_parameter_is_found_and_stays_a_value(sql: Sql) -> None:

@@ -13,8 +13,8 @@ from dwd.features.sql.core.findings import InjectionFinding, Technique
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.guard import watch
 from dwd.features.sql.guard.watch import inspect
-from tests.sampling import examples
 from tests.sql_corpus import attacks, ordinary, rates, sqlmap
+from tests.support.sampling import examples
 
 
 @pytest.mark.parametrize(

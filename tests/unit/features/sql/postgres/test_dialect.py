@@ -13,7 +13,7 @@ from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import Catalogue, Table, View
 from dwd.features.sql.core.errors import position, sqlstate
 from dwd.features.sql.core.statements import Dialect, Mode, Value
-from tests.fakes.sql_worker import Result, Sql
+from tests.support.fakes.sql_worker import Result, Sql
 
 CLIENTS = re.findall(
     r"^-- (\w+: .*), (\d+)\n((?s:.*?));$",

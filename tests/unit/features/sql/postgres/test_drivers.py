@@ -9,8 +9,8 @@ from dwd.features.sql.core.errors import position
 from dwd.features.sql.core.statements import Encoding, Mode, Value
 from dwd.features.sql.postgres.core.copy_options import copy_options
 from dwd.features.sql.postgres.core.types import BY_NAME, type_of
-from tests.fakes.postgres_client import messages_in, told
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.postgres_client import messages_in, told
+from tests.support.fakes.sql_worker import Sql
 from tests.unit.features.sql.postgres.test_dialect import ask
 
 

@@ -13,8 +13,8 @@ from psycopg.pq import Format
 
 from dwd.features.sql.core.statements import Dialect, Encoding
 from dwd.features.sql.postgres.core.types import type_of
-from tests.fakes.postgres_client import messages_in, values_in
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.postgres_client import messages_in, values_in
+from tests.support.fakes.sql_worker import Sql
 
 VALUES: dict[str, object] = {
     "true": True,

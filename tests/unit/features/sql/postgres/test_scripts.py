@@ -7,8 +7,8 @@ import pytest
 from dwd.features.sql.guard.watch import inspect
 from dwd.features.sql.postgres.core.session import Session
 from dwd.features.sql.postgres.core.settings import DEFAULTS, PURPOSE, SETTINGS
-from tests.fakes.postgres_client import execute, message, parse
 from tests.sql_corpus.attacks import attacks
+from tests.support.fakes.postgres_client import execute, message, parse
 from tests.unit.features.sql.postgres.test_session import Client
 
 

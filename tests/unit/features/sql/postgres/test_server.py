@@ -34,10 +34,20 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.authentication import Credential
 from dwd.objects.values import Caller
-from tests.fakes.counting_queries import CountingQueries
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.postgres_client import GSS_REQUEST, SSL_REQUEST, bind, execute, message, parse, query, startup, told
-from tests.fakes.rest import MemoryTokens
+from tests.support.fakes.counting_queries import CountingQueries
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.postgres_client import (
+    GSS_REQUEST,
+    SSL_REQUEST,
+    bind,
+    execute,
+    message,
+    parse,
+    query,
+    startup,
+    told,
+)
+from tests.support.fakes.rest import MemoryTokens
 
 PATIENCE_SECONDS = 60
 SECRET = "s" * 40

@@ -21,8 +21,8 @@ from dwd.features.sql.postgres.core.portals import Run, Steps, Stop
 from dwd.features.sql.postgres.core.session import PORTALS_MAX, QUERIES_A_TEXT_MAX, STATEMENTS_MAX, Session
 from dwd.features.sql.postgres.core.settings import DEFAULTS, at_startup, timeout_seconds
 from dwd.features.sql.postgres.core.types import BY_OID
-from tests.fakes.counting_queries import parts_of
-from tests.fakes.postgres_client import (
+from tests.support.fakes.counting_queries import parts_of
+from tests.support.fakes.postgres_client import (
     FLUSH,
     SYNC,
     bind,
@@ -35,7 +35,7 @@ from tests.fakes.postgres_client import (
     query,
     told,
 )
-from tests.sampling import examples
+from tests.support.sampling import examples
 
 
 class Client:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_worker import Sql
 from tests.unit.features.sql.postgres.test_dialect import ask
 
 

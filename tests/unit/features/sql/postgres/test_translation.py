@@ -12,10 +12,10 @@ from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.core.statements import Dialect, Encoding, Mode, Value
 from dwd.features.sql.postgres.core.types import type_of
 from dwd.features.sql.tables.system_tables import all_tables
-from tests.fakes.memory_tables import MemoryTables
-from tests.fakes.postgres_client import messages_in, values_in
-from tests.fakes.sql_worker import Result, Sql
 from tests.sql_corpus.postgres_answers import table_as_parquet
+from tests.support.fakes.memory_tables import MemoryTables
+from tests.support.fakes.postgres_client import messages_in, values_in
+from tests.support.fakes.sql_worker import Result, Sql
 
 CATALOGUE = Catalogue(tables=all_tables(), views=(View(name="t", pattern="lake/t.parquet", format="parquet"),))
 FILES = {"lake/t.parquet": table_as_parquet()}

@@ -14,8 +14,8 @@ from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.engine.channel import Frame
 from dwd.features.sql.engine.source_server import SourceServer
 from dwd.runtime.clock import SystemClock
-from tests.fakes.sql_service import Node
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.sql_service import Node
+from tests.support.fakes.sql_worker import Sql
 
 
 def kept() -> int:

@@ -24,8 +24,8 @@ from dwd.features.sql.service.injection_reporter import PERIOD_SECONDS, USERS_MA
 from dwd.features.sql.service.usage import DAYS_KEPT, Charge
 from dwd.net.middleware.request import Request
 from dwd.pb.admin.v1.sql_pb2 import RunQueryRequest
-from tests.fakes.sql_service import Node
-from tests.fakes.virtual_time import VirtualClock, run_virtually
+from tests.support.fakes.sql_service import Node
+from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
 CLOCK = VirtualClock()
 IN_TEXT = (InjectionFinding(technique=Technique.TAUTOLOGY),)

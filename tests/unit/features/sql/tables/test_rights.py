@@ -27,8 +27,8 @@ from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
-from tests.fakes.meta_nodes import CLOCK, soon
-from tests.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.unit.objects.bodies import BytesBody
 
 OWNER, GUEST = (Caller(user=name, access_key="K", admin=False) for name in ("u", "guest"))

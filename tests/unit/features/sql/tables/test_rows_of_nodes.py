@@ -26,8 +26,8 @@ from dwd.features.sql.core.ranges import Range, complement, point, time_value
 from dwd.features.sql.core.scans import Scan
 from dwd.features.sql.tables import events
 from dwd.runtime.observability.query import Answer, Query, Span
-from tests.fakes.history_node import MIDNIGHT_MS, HistoryNode
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.history_node import MIDNIGHT_MS, HistoryNode
+from tests.support.fakes.manual_clock import ManualClock
 
 REPAIR = Entry(
     at_ms=0,

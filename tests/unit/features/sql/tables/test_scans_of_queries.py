@@ -18,8 +18,8 @@ from dwd.features.sql.tables.system_tables import all_tables
 from dwd.features.sql.worker.tables.binding import bind_tables
 from dwd.features.sql.worker.tables.constants import Constants
 from dwd.features.sql.worker.tables.pushdown import scan_of
-from tests.fakes.memory_tables import MemoryTables
-from tests.fakes.sql_worker import Sql
+from tests.support.fakes.memory_tables import MemoryTables
+from tests.support.fakes.sql_worker import Sql
 
 CATALOGUE = Catalogue(tables=all_tables())
 

@@ -15,7 +15,7 @@ from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.node.setup import pod
 from dwd.runtime.clock import SystemClock, SystemRng
-from tests.fakes.api_server import MemoryApiServer
+from tests.support.fakes.api_server import MemoryApiServer
 
 
 @pytest.fixture

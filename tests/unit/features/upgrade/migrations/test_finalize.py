@@ -21,10 +21,10 @@ from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish
 from dwd.meta.core.migrations.commands import FAILED, IRREVERSIBLE, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.versions import AUTOMATIC, NEWEST
-from tests.fakes.job_cluster import JobCluster, JobNode
-from tests.job_harness.harness import Scenario, survive
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, POISON_BYTES, POISONED, binary
+from tests.support.fakes.job_cluster import JobCluster, JobNode
+from tests.support.jobs.harness import Scenario, survive
 from tests.unit.cluster.sharding.test_move import virtually
 from tests.unit.features.upgrade.migrations.world import BACK, World
 

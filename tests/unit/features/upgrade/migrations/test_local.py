@@ -18,10 +18,10 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.store.dry_run import DryRunResult
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.meta_nodes import CLOCK, SHARD, Node, add_node, running, soon
-from tests.fakes.solo_job import SoloJob
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, NEXT, binary
+from tests.support.fakes.meta_nodes import CLOCK, SHARD, Node, add_node, running, soon
+from tests.support.fakes.solo_job import SoloJob
 
 KNOWN = binary(CAPITALS)
 

@@ -29,8 +29,8 @@ from dwd.meta.core.versions import NEWEST, OLDEST, Versions
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.records import numbered
 from dwd.meta.store.dry_run import DryRunResult
-from tests.fakes.job_cluster import JobCluster, JobNode
 from tests.migrations.populations import put
+from tests.support.fakes.job_cluster import JobCluster, JobNode
 
 BACK = "test.back"
 UNUSED: Any = None

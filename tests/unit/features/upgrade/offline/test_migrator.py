@@ -24,7 +24,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.full_vfs import FULL_VFS, FullVfs
-from tests.fakes.manual_clock import ManualClock
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.features.upgrade.offline.samples import (
     ENDS,
     NEXT,

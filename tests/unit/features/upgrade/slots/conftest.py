@@ -14,7 +14,7 @@ from dwd.features.upgrade.slots.link import ActiveLink
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
 OLD, NEW, NEXT = Release(1, 0, 0), Release(1, 1, 0), Release(2, 0, 0)
-SCRIPT = Path(__file__).parents[4] / "fakes" / "scripted_daemon.py"
+SCRIPT = Path(__file__).parents[4] / "support" / "fakes" / "scripted_daemon.py"
 
 
 @dataclass

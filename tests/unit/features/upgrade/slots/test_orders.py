@@ -40,8 +40,8 @@ from dwd.node.upgrade.activation import activate
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.notify import Notifier
 from dwd.runtime.os_files import OsFiles
-from tests.fakes.manual_clock import ManualClock
-from tests.fakes.waiting import PATIENCE_SECONDS
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.waiting import PATIENCE_SECONDS
 from tests.unit.features.upgrade.slots.conftest import NEW, NEXT, OLD, Machine
 from tests.unit.net.rpc.conftest import CLUSTER, Members
 

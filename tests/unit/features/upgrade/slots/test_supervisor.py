@@ -21,7 +21,7 @@ from dwd.features.upgrade.slots.link import ActiveLink
 from dwd.features.upgrade.slots.release_directory import locked
 from dwd.features.upgrade.slots.supervisor import Supervisor, Timeouts
 from dwd.runtime.clock import SystemClock
-from tests.fakes.waiting import until
+from tests.support.fakes.waiting import until
 from tests.unit.features.upgrade.slots.conftest import NEW, NEXT, OLD, Machine
 
 LONG = 600.0

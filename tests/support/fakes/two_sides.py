@@ -1,0 +1,132 @@
+"""Two clusters in memory and what transfers between them are made of. `there` is the remote's side, and may be odd."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from dataclasses import replace
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader
+from dwd.objects.transfer.bucket_pair import BucketPair
+from dwd.objects.transfer.own_bucket import OwnBucket
+from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
+from dwd.runtime.files import Buffer
+from dwd.runtime.pacing import TokenBucket
+from tests.contract.remote_bucket_contract import Given, content
+from tests.support.fakes.gateway import ALICE
+from tests.support.fakes.memory_objects import MemoryObjects
+
+
+class Odd(OwnBucket):
+    """A bucket that may misbehave. `failures`: what opening a key raises, as long as the list lasts; `opaque`: its
+    etags are no digests, as of objects with a key of their own; `reads`: which keys were opened; `told`: what happens
+    whenever one is.
+
+    Source: AWS S3 API Reference, Object, for ETags that are no digests. The failures are made up.
+    """
+
+    def __init__(self, objects: MemoryObjects, clock: Clock, name: str) -> None:
+        super().__init__(objects, clock, name)
+        self.failures: dict[str, list[DwError]] = {}
+        self.opaque = False
+        self.reads: list[str] = []
+        self.told: Callable[[str], None] = lambda _key: None
+
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+        async for page in super().pages(prefix=prefix, after=after):
+            yield tuple(self._shown(one) for one in page)
+
+    async def find(self, key: str) -> RemoteObject | None:
+        found = await super().find(key)
+        return None if found is None else self._shown(found)
+
+    async def first_part_bytes(self, key: str, *, etag: str) -> int:
+        return 0 if self.opaque else await super().first_part_bytes(key, etag=etag)
+
+    async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> RemoteReader:  # type: ignore[override]
+        self.reads.append(key)
+        self.told(key)
+        left = self.failures.get(key)
+        if left:
+            raise left.pop(0) if len(left) > 1 else left[0]
+        found = await self.find(key)
+        if self.opaque and found is not None and found.etag == etag:
+            return Unspoken(await super().open(key, wanted=wanted), self._shown)
+        return await super().open(key, etag=etag, wanted=wanted)
+
+    def _shown(self, one: RemoteObject) -> RemoteObject:
+        if not self.opaque:
+            return one
+        etag = hashlib.md5(one.etag.encode(), usedforsecurity=False).hexdigest()
+        return replace(one, etag=etag, etag_is_digest=False, checksum=None)
+
+
+class Unspoken:
+    """A reader whose bytes nothing speaks for."""
+
+    verifies = False
+
+    def __init__(self, reader: RemoteReader, shown: Callable[[RemoteObject], RemoteObject]) -> None:
+        self.info, self.length = shown(reader.info), reader.length
+        self._reader = reader
+
+    def chunks(self) -> AsyncGenerator[Buffer, None]:
+        return self._reader.chunks()
+
+    def checksum(self) -> Checksum | None:
+        return None
+
+    async def close(self) -> None:
+        await self._reader.close()
+
+
+class TwoSides:
+    """`dwd.objects.transfer.bucket_pair.BucketOpener`, both sides in memory."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.clock = clock
+        self.theirs, self.ours = MemoryObjects(clock), MemoryObjects(clock)
+        self.far = Odd(self.theirs, clock, "src")
+        self.near = OwnBucket(self.ours, clock, "dst")
+        self.bucket_rate: TokenBucket | None = None
+
+    async def open(self) -> TwoSides:
+        """Make the buckets."""
+        deadline = self.clock.monotonic() + 10
+        await self.theirs.create_bucket(ALICE, "src", deadline=deadline)
+        await self.ours.create_bucket(ALICE, "dst", deadline=deadline)
+        return self
+
+    async def there(self, _between: BucketPair) -> RemoteBucket:
+        return self.far
+
+    async def here(self, _between: BucketPair) -> RemoteBucket:
+        return self.near
+
+    def rate(self, _bytes_per_second: int) -> TokenBucket | None:
+        return self.bucket_rate
+
+
+async def fill(bucket: RemoteBucket, objects: Mapping[str, bytes], headers: ObjectHeaders = NO_HEADERS) -> None:
+    for key, data in objects.items():
+        _ = await bucket.put(key, Given(data), headers=headers)
+
+
+async def held(bucket: RemoteBucket) -> dict[str, bytes]:
+    """All it has."""
+    return {one.key: await content(await bucket.open(one.key)) async for page in bucket.pages() for one in page}
+
+
+async def put_in_parts(
+    bucket: RemoteBucket, key: str, parts: Sequence[bytes], headers: ObjectHeaders = NO_HEADERS
+) -> str:
+    """Its etag."""
+    upload = await bucket.begin_upload(key, headers=headers)
+    made: list[CompletedPart] = []
+    for number, data in enumerate(parts, 1):
+        made.append(await bucket.put_part(key, upload, number, Given(data)))
+    condition: Precondition = NO_CONDITION
+    return await bucket.complete_upload(key, upload, made, precondition=condition)
