@@ -29,6 +29,9 @@ pytest_plugins = [
     "tests.support.sampling",
     "tests.support.scheduling",
 ]
+pytest.register_assert_rewrite(
+    *(f"tests.support.{area}" for area in ("blocks", "daemons", "features", "meta", "node", "objects", "regions", "s3"))
+)
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
 

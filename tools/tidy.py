@@ -93,12 +93,19 @@ def found(root: Path, names: list[str]) -> Iterator[str]:
             except SyntaxError as error:
                 yield f"{name}:{error.lineno or 1}: does not parse: {error.msg}"
                 continue
+            yield from find_test_imports(name, text)
             if name.split("/")[0] in SHOWN:
                 yield from product_rules(name, text, trees[name])
             if name.split("/")[0] in PRODUCT:
                 yield from own_readers(name, walked(trees[name]))
     yield from dead_modules(trees)
     yield from circles(trees)
+
+
+def find_test_imports(name: str, text: str) -> Iterator[str]:
+    for match in re.finditer(r"^ *(?:from|import) tests\b.*\btest_", text, re.MULTILINE):
+        line = text.count("\n", 0, match.start()) + 1
+        yield f"{name}:{line}: imports a test file: move what they share to tests/support"
 
 
 def traces(name: str, text: str) -> Iterator[str]:

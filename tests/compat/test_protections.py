@@ -14,10 +14,10 @@ import pytest
 from dwd.base.releases import THIS_SERIES
 from perf.upgrade import wheels
 from tests.compat.regions import Region
-from tests.compat.test_stored_data import finalize, running
 from tests.integration.harness import until
-from tests.integration.test_compliance import refusal
 from tests.integration.upgrading import require_tag
+from tests.support.daemons.observations import refusal
+from tests.support.daemons.stored_data import finalize, running
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PROTECTING = (

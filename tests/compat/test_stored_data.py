@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import compileall
 import hashlib
-import json
 import lzma
 import re
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -22,13 +19,12 @@ from tests.compat import contents, contents_1_2
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 from tests.integration.clients import SIZES, client_at, content, verify
-from tests.integration.harness import Cluster, Ran, until
+from tests.integration.harness import Cluster, until
 from tests.integration.upgrading import require_tag
+from tests.support.daemons.stored_data import finalize, running
 
 pytestmark = pytest.mark.integration
 WITH_BACKUPS = RELEASES[1:]
-SHORT_CERTIFICATE = "cannot renew this node's certificate"
-"""A daemon logs this when it starts with a recovered certificate, which lasts one day."""
 
 
 @pytest.fixture(scope="module")
@@ -131,33 +127,6 @@ def test_three_stopped_nodes_skip_a_series(release: str, next_series: Path, tmp_
         cluster.down()
 
 
-@contextmanager
-def running(regions: list[Region], *, expired: bool = False) -> Iterator[None]:
-    """Runs the daemons, which must log no error. `expired` certificates are replaced as the manual says."""
-    with ExitStack() as stack:
-        for region in regions if expired else ():
-            recovered = region.dwd("recover-identity", "--clock-is-right")
-            assert recovered.code == 0 or "recover.still_valid" in recovered.err  # those of 0.1.0 last until 2028
-        daemons = [stack.enter_context(region.daemon()) for region in regions]
-        for region, daemon in zip(regions, daemons, strict=True):
-            region.wait_ready(daemon)
-            if expired:
-                issue_operator(region)
-        yield
-        assert [daemon.end() for daemon in daemons] == [0] * len(daemons)
-    assert [line for region in regions for line in region.errors() if SHORT_CERTIFICATE not in line] == []
-
-
-def issue_operator(region: Region) -> None:
-    """A node on the data of 0.1.0 is ready a moment before it activates the version that has operators."""
-
-    def attempt() -> Ran | None:
-        ran = region.dwd("operator-issue", "heir", "--role", "admin", "--out", str(region.operator))
-        return None if "meta.version_needed" in ran.err else ran
-
-    until("the version is active", attempt).good()
-
-
 def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -> None:
     first = regions[0]
     s3, ann = first.client(facts["key"]), first.client(facts["key_of_ann"])
@@ -243,17 +212,6 @@ def require_standard_metrics(region: Region, release: str) -> None:
     surface = lzma.decompress((KEPT / release / SURFACE).read_bytes()).decode()
     promised = set(re.findall(r"^metric ((?:process|python)_\w+) is a", surface, re.MULTILINE))
     assert promised <= set(re.findall(r"^\w+", region.metrics(), re.MULTILINE))
-
-
-def finalize(region: Region, version: int) -> None:
-    """On the data of 0.1.0, the group of the audit log may be founded meanwhile. It then follows by itself."""
-
-    def versions() -> set[int]:
-        return {group["version"] for group in region.dwctl("raft", "status").good().json["groups"]}
-
-    if json.loads((region.data / "node.json").read_text()).get("version") != version:
-        until("it is finalised", lambda: region.dwctl("upgrade", "finalize", "--yes").good())
-    until("every group has the new version", lambda: versions() == {version})
 
 
 def hashes_of_files(root: Path) -> dict[Path, str]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
 
 import pytest
 
@@ -16,23 +15,11 @@ from dwd.features.backup.repository.targets.locations import open_target
 from dwd.meta.core.control.commands import CreateUser
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.backup_data import IDENTITY, back_up, contents, new_writer, version
-from tests.support.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
+from tests.support.fakes.gateway import ALICE, gateway
 from tests.support.fakes.lying_target import LyingTarget
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-
-
-@asynccontextmanager
-async def on_s3(running, monkeypatch, bucket, headers=None):
-    assert (await running.call("PUT", f"/{bucket}", headers=headers)).status == 200
-    await running.call("PUT", f"/{bucket}/backups-of-others", b"x")
-    monkeypatch.setenv("AWS_ACCESS_KEY_ID", ACCESS_KEY)
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
-    monkeypatch.setenv("AWS_REGION", running.region)
-    monkeypatch.setenv("AWS_ENDPOINT_URL_S3", f"http://127.0.0.1:{running.port}")
-    monkeypatch.delenv("AWS_CA_BUNDLE", raising=False)
-    async with open_target(f"s3://{bucket}/backups") as opened:
-        yield opened
+from tests.support.features.backup import on_s3
 
 
 @pytest.fixture(params=["twin", "directory", "s3"])

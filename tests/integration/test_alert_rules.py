@@ -30,8 +30,8 @@ from tests.integration.clients import client_at
 from tests.integration.faulty import Faulty
 from tests.integration.federation import Federation, federation
 from tests.integration.harness import Cluster, clock, flip, running, until
-from tests.integration.test_disks import used_bytes
-from tests.integration.test_state_hash import flip_row, scan
+from tests.support.daemons.observations import used_bytes
+from tests.support.daemons.state_hash import flip_row, scan
 from tests.support.fakes.proofs import proves
 from tests.support.testing_daemon import faulty_daemon
 

@@ -20,15 +20,10 @@ from dwd.pb.admin.v1.admin_pb2 import CreateBucketRequest
 from dwd.pb.admin.v1.admin_pb2_grpc import AdminStub
 from tests.integration.clients import bucket, catch_up, client_at
 from tests.integration.harness import Cluster, until
-from tests.integration.test_operators import refused
+from tests.support.daemons.observations import recorded, refused
 from tests.support.fakes.sinks import Splunk
 
 pytestmark = pytest.mark.integration
-
-
-def recorded(cluster: Cluster, *conditions: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = cluster.dwctl("audit", "query", *conditions).good().json["records"]
-    return found
 
 
 def add_sink(cluster: Cluster, splunk: Splunk, folder: Path) -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from tests.integration.clients import bucket
 from tests.integration.harness import Cluster, until
-from tests.integration.test_s3_semantics import everywhere
+from tests.support.daemons.observations import everywhere
 
 OBJECTS, BYTES = 48, 70_000
 

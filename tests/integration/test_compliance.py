@@ -4,21 +4,17 @@ from __future__ import annotations
 
 import re
 import sqlite3
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
-from botocore.exceptions import ClientError
 
-from dwctl.dev.layout import DevFolder
-from dwctl.dev.tls import offer_tls
 from dwd.base.formats.compliance import Framework
 from tests.integration.clients import bucket, client_at
 from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.observations import MakeCluster, refusal, with_tls
 
-MakeCluster = Callable[..., Cluster]
 OF_OTHER_PACKAGES = (
     "access.review",
     "crypto",
@@ -34,22 +30,6 @@ def states(cluster: Cluster, *words: str) -> dict[str, dict[str, Any]]:
     """Returns the checks of `dwd.features.compliance.enforcement` itself, by id."""
     found = cluster.dwctl("compliance", *words).json["checks"]
     return {one["check"]: one for one in found if not one["check"].startswith(OF_OTHER_PACKAGES)}
-
-
-def refusal(call: Callable[[], object]) -> str:
-    """Returns the message with which S3 refuses, or nothing."""
-    try:
-        call()
-    except ClientError as error:
-        return str(error.response["Error"]["Message"])
-    return ""
-
-
-def with_tls(make_cluster: MakeCluster, root: Path, nodes: int) -> Cluster:
-    offer_tls(DevFolder(root=root / "own"))
-    cluster = make_cluster(nodes)
-    cluster.dwctl("bucket", "create", "phi", "--encryption", "on").good()
-    return cluster
 
 
 @pytest.mark.slow

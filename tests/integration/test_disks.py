@@ -15,6 +15,7 @@ import pytest
 
 from tests.integration.clients import SIZES, Anywhere, content, remove, verify
 from tests.integration.harness import Cluster, empty, flip, until
+from tests.support.daemons.observations import used_bytes
 
 BUCKET = "disks"
 OBJECTS = 24
@@ -114,11 +115,6 @@ def test_node_catches_up_when_its_data_directory_is_an_old_copy(
 
 def segments(cluster: Cluster, node: str) -> list[Path]:
     return sorted((cluster.data(node) / "log").glob("*.log"))
-
-
-def used_bytes(path: Path) -> int:
-    """Up to the last byte that is not zero: segments and volumes are preallocated."""
-    return len(path.read_bytes().rstrip(b"\0"))
 
 
 @pytest.mark.campaign

@@ -19,6 +19,7 @@ from dwd.base.errors import DwError, PermissionDenied
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc
 from tests.integration.clients import catch_up
 from tests.integration.harness import Cluster, clock, dwd, until
+from tests.support.daemons.observations import refused
 
 IN_FORCE_SECONDS = 5.0
 
@@ -28,14 +29,6 @@ def add(cluster: Cluster, name: str, role: str, out: Path) -> str:
     cluster.dwctl("operator", "add", name, "--role", role, "--out", str(out)).good()
     catch_up(cluster)
     return str(out / "cluster.json")
-
-
-def refused(cluster: Cluster, context: str, *arguments: str) -> str:
-    """The code with which the command is refused."""
-    ran = cluster.dwctl(*arguments, "--context", context)
-    assert ran.code == 7, ran
-    code: str = ran.json["error"]["code"]
-    return code
 
 
 @pytest.mark.slow

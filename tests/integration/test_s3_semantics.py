@@ -17,16 +17,12 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import Anywhere, bucket, client_at, content
+from tests.integration.clients import Anywhere, bucket, content
 from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.observations import everywhere
 
 MIB = 1 << 20
 PART = 5 * MIB
-
-
-def everywhere(cluster: Cluster) -> list[Any]:
-    s3 = cluster.document["s3"]
-    return [client_at(s3, url) for url in s3["endpoints"]]
 
 
 def code_of(failed: pytest.ExceptionInfo[ClientError]) -> str:

@@ -12,8 +12,7 @@ import pytest
 
 from tests.integration.clients import bucket, catch_up, client_at
 from tests.integration.harness import Cluster, until
-from tests.integration.test_audited_doors import recorded
-from tests.integration.test_operators import refused
+from tests.support.daemons.observations import recorded, refused
 
 ROWS = 50_000
 

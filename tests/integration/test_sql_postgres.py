@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import datetime as dt
-import os
 import shutil
-import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from decimal import Decimal
@@ -16,33 +14,11 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from tests.integration.harness import COMMAND_SECONDS, Cluster, until
+from tests.integration.harness import Cluster, until
+from tests.support.daemons.sql import client, login
 
 JDBC = Path("/usr/share/java/postgresql.jar")
 ENDLESS = "select sum(hash(range)) from range(1000000000000)"
-
-
-def login(cluster: Cluster, **other: str) -> dict[str, Any]:
-    """The first admin's, at n1."""
-    s3, (host, port) = cluster.document["s3"], cluster.node("n1")["sql"].split(":")
-    return {
-        "host": host,
-        "port": port,
-        "dbname": "dwd",
-        "user": s3["access_key"],
-        "password": s3["secret_key"],
-        **other,
-    }
-
-
-def client(cluster: Cluster, *command: str | Path, seconds: float = COMMAND_SECONDS) -> str:
-    variables = {f"PG{name.upper().replace('DBNAME', 'DATABASE')}": value for name, value in login(cluster).items()}
-    variables["LC_ALL"] = "C"  # Debian's wrapper of psql warns of a locale that is not installed
-    ran = subprocess.run(
-        command, env={**os.environ, **variables}, capture_output=True, text=True, timeout=seconds, check=False
-    )
-    assert (ran.returncode, ran.stderr) == (0, ""), ran.stdout
-    return ran.stdout
 
 
 @pytest.mark.skipif(not shutil.which("psql"), reason="psql is not installed")

@@ -18,7 +18,6 @@ import pytest
 
 from tests.integration.clients import client_at
 from tests.integration.harness import ANY_MACHINE_SQL, COMMAND_SECONDS, Cluster
-from tests.integration.test_sql_postgres import login
 from tests.sql_corpus.postgres_answers import (
     TABLE,
     Answer,
@@ -28,6 +27,7 @@ from tests.sql_corpus.postgres_answers import (
     table_as_parquet,
     verdict,
 )
+from tests.support.daemons.sql import login
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 CONNECTIONS = 2

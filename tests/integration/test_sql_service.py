@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
@@ -14,21 +11,9 @@ import pytest
 
 from tests.integration.clients import catch_up
 from tests.integration.harness import Cluster, until
+from tests.support.daemons.sql import call
 
 ENDLESS = "select sum(hash(range)) from range(1000000000000)"
-
-
-def call(cluster: Cluster, node: str, token: str, path: str, body: object = None) -> Any:
-    """Returns the document, which may be a problem."""
-    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-    data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://{cluster.node(node)['admin']}/api/v1/sql{path}", data, headers)
-    try:
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return json.load(answer)
-    except urllib.error.HTTPError as error:
-        with error:
-            return json.load(error)
 
 
 @pytest.fixture

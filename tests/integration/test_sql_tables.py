@@ -12,7 +12,7 @@ import pytest
 from dwctl import manual
 from tests.integration.clients import Anywhere, bucket, catch_up
 from tests.integration.harness import Cluster, until
-from tests.integration.test_sql_service import call
+from tests.support.daemons.sql import call
 
 PAGE = manual.markdown(manual.link_of("query-the-system-tables"))
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,34 +9,11 @@ from typing import Any
 import pytest
 
 from tests.integration.harness import Cluster, until
+from tests.support.daemons.state_hash import FLIPPED, SHARD, etags, flip_row, scan
 
 pytestmark = pytest.mark.campaign
 
-SHARD = 1
-FLIPPED = "00000000000000000000000000000000"
 MEND_SECONDS = 60.0
-
-
-def database(cluster: Cluster, name: str) -> Path:
-    folder = cluster.data(name) / "groups" / f"group-{SHARD:016x}"
-    return folder / (folder / "CURRENT").read_text().strip() / "state.db"
-
-
-def etags(cluster: Cluster, name: str) -> set[str]:
-    connection = sqlite3.connect(f"file:{database(cluster, name)}?mode=ro", uri=True, timeout=10)
-    try:
-        return {row[0] for row in connection.execute("SELECT etag FROM objects")}
-    finally:
-        connection.close()
-
-
-def flip_row(cluster: Cluster, name: str) -> None:
-    connection = sqlite3.connect(database(cluster, name), timeout=10)
-    with connection:
-        changed = connection.execute("UPDATE objects SET etag = ? WHERE key = ?", (FLIPPED, b"k1")).rowcount
-    connection.close()
-    assert changed == 1
-    assert FLIPPED in etags(cluster, name)
 
 
 def replica(cluster: Cluster, name: str) -> dict[str, Any]:
@@ -47,12 +23,6 @@ def replica(cluster: Cluster, name: str) -> dict[str, Any]:
     (group,) = found["groups"]
     member: dict[str, Any] = next(m for m in group["members"] if m["node"] == node)
     return member
-
-
-def scan(cluster: Cluster, name: str) -> None:
-    """Now: an operator's pause and resume."""
-    for turn in ("--pause", "--resume"):
-        cluster.dwctl("worker", "set", "meta.scan", turn, "--node", name).good()
 
 
 def mended(cluster: Cluster, name: str, tells: Callable[[], str]) -> None:

@@ -11,41 +11,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from dwd.meta.core.apply import RegisterSession
-from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, Drain, PutObject, SealBucket, UnsealBucket
+from dwd.meta.core.shard.commands import CreateUpload, PutObject
 from dwd.meta.core.shard.queries import GetUsage, ListObjects
-from tests.support.fakes.meta_group import Group, block, content_hash
+from tests.support.fakes.meta_group import Group, content_hash
+from tests.support.meta.samples import commands
 from tests.support.sampling import examples
-
-KEYS = st.sampled_from(["a", "b", "c/d"])
-BUCKETS = st.sampled_from(["x", "y"])
-_numbers = itertools.count(1)
-
-
-@st.composite
-def commands(draw: Any) -> Any:
-    bucket, key = draw(BUCKETS), draw(KEYS)
-    kind = draw(st.sampled_from(["inline", "blocks", "delete", "upload", "drain", "seal", "unseal"]))
-    if kind == "inline":
-        return PutObject(bucket=bucket, key=key, bucket_epoch=9, size=3, etag="e", inline=b"abc")
-    if kind == "blocks":
-        missing = draw(st.sampled_from([(), (1,)]))
-        return PutObject(
-            bucket=bucket,
-            key=key,
-            bucket_epoch=9,
-            size=100,
-            etag="e",
-            blocks=(block(next(_numbers), missing=missing),),
-        )
-    if kind == "upload":
-        return CreateUpload(bucket=bucket, key=key, bucket_epoch=9, upload=f"{next(_numbers):032x}")
-    if kind == "seal":
-        return SealBucket(bucket=bucket, bucket_epoch=draw(st.integers(1, 9)))
-    if kind == "unseal":
-        return UnsealBucket(bucket=bucket, bucket_epoch=draw(st.integers(1, 9)))
-    if kind == "drain":
-        return Drain(limit=3)
-    return DeleteObject(bucket=bucket, key=key, bucket_epoch=9)
 
 
 @settings(max_examples=examples(30), deadline=None)

@@ -20,8 +20,8 @@ from dwd.meta.core.apply import Checkpoint, RegisterSession
 from dwd.meta.core.shard.commands import AckGc, TrimTombstones
 from dwd.meta.store.row_hash import MODULUS, rows_hash
 from dwd.meta.store.state_hash import LOCAL_TABLES
-from tests.property.meta.test_apply_laws import commands
 from tests.support.fakes.meta_group import EPOCH_MS, Group
+from tests.support.meta.samples import commands
 from tests.support.sampling import examples
 
 VALUES = st.one_of(

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.blocks import Owner
 from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, Unavailable
 from dwd.base.ids import LayoutEpoch, NodeId
 from dwd.base.policy import Policy
@@ -17,16 +16,10 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.reader import locations
+from tests.support.blocks.fragments import OWNER, put
 from tests.support.fakes.memory_blocks import MemoryCluster
 
-OWNER = Owner(bucket="b", key="a/key")
 BIG = os.urandom(600_001)
-
-
-async def put(cluster: MemoryCluster, data: bytes, profile: str = "rs-4-2", node: int = 1):
-    return await cluster.stores[NodeId(node)].write(
-        data, policy=Policy(profile=profile), owner=OWNER, deadline=cluster.soon
-    )
 
 
 async def get(cluster: MemoryCluster, block, offset: int = 0, length: int = 1 << 23, node: int = 1) -> bytes:

@@ -6,97 +6,35 @@ import asyncio
 import os
 import select
 import socket
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from dwd.base.blocks import Owner
-from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, NoSpace, NotFound, StorageFailed, Unavailable
-from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch, NodeId
+from dwd.base.ids import BLOCK_ID_BYTES, BlockId, NodeId
 from dwd.base.policy import Policy
-from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose, PutFragment
-from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.rpc.wire import decode_response, get_request, put_request
 from dwd.blocks.store import ErasureBlockStore
-from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
 from dwd.net.rpc.bulk import dialer, listener
-from dwd.net.rpc.bulk.listener import BulkListener
-from dwd.net.rpc.bulk.tickets import BulkMode
-from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.exchange.core.batches import BatchCodec
 from dwd.net.rpc.exchange.core.server import ServerLimits
-from dwd.net.rpc.server import RpcServer
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.otlp.spans import spans_of
 from dwd.runtime.observability.sampling import Kept
 from dwd.runtime.observability.tracing import Recording
+from tests.support.blocks.network import OWNER, fragment, one_device, wired
 from tests.support.fakes.carriers import MemoryWire
-from tests.support.fakes.memory_blocks import CLUSTER, MemoryCluster
+from tests.support.fakes.memory_blocks import MemoryCluster
 from tests.support.fakes.waiting import until
 
-OWNER = Owner(bucket="b", key="k")
 BIG = os.urandom(2_000_001)
-
-
-class Everyone:
-    def check(self, peer: object, method: str) -> None:
-        pass
-
-
-class Addresses:
-    def __init__(self) -> None:
-        self.known: dict[NodeId, str] = {}
-
-    def address(self, node_id: NodeId) -> str:
-        return self.known[node_id]
-
-
-def credential_of(authority: Authority, node: NodeId) -> Credential:
-    made = request_certificate()
-    certificate = authority.sign_node(made.request, node, clock=SystemClock())
-    return Credential(cluster_id=CLUSTER, authority=authority.certificate, certificate=certificate, key=made.key)
-
-
-@asynccontextmanager
-async def wired(
-    path: Path,
-) -> AsyncIterator[tuple[MemoryCluster, RemoteFragments, list[RpcServer], Callable[[], None]]]:
-    """A cluster of three whose node 1 reaches node 2 by lanes and 3 by gRPC; the last renews its certificate."""
-    clock = SystemClock()
-    authority = create_authority(CLUSTER, clock=clock)
-    addresses = Addresses()
-    async with MemoryCluster(path, nodes=3) as cluster, AsyncExitStack() as ending:
-        servers = []
-        for node in cluster.node_ids[1:]:
-            server = RpcServer("127.0.0.1:0", credential_of(authority, node), Everyone(), clock=clock)
-            bulk = BulkListener("127.0.0.1")
-            ending.push_async_callback(bulk.close)
-            FragmentServer(cluster.wire.services[node], clock).add_to(server, bulk if node == 2 else None)
-            addresses.known[node] = f"127.0.0.1:{await server.start()}"
-            servers.append(server)
-        channels = Channels(credential_of(authority, NodeId(1)), addresses)
-        remote = RemoteFragments(channels, clock, dialer.BulkDialer(channels, BulkMode.CLEAR))
-        try:
-            yield (
-                cluster,
-                remote,
-                servers,
-                lambda: channels.renew(credential_of(authority, NodeId(1)), leave_seconds=60.0),
-            )
-        finally:
-            await remote.close()
-            await channels.close()
-            for server in servers:
-                await server.stop(0)
 
 
 def store_over(cluster: MemoryCluster, remote: RemoteFragments) -> ErasureBlockStore:
@@ -179,38 +117,6 @@ async def test_answers_and_errors_arrive_as_they_were_given_when_asked_over_the_
 
 def block_index(cluster: MemoryCluster, block: bytes, device: int) -> int:
     return cluster.topology.layouts[-1].places(block, 3).index(device)  # type: ignore[arg-type]
-
-
-@asynccontextmanager
-async def one_device(path: Path) -> AsyncIterator[tuple[MemoryCluster, RemoteFragments, Device]]:
-    """The only device of node 2, fenced so that layout 1 is over, asked from node 1."""
-    async with wired(path) as (cluster, remote, _, _):
-        device = cluster.device(cluster.devices_of(NodeId(2))[0])
-        device.fence.raise_to(LayoutEpoch(2))
-        yield cluster, remote, device
-
-
-def fragment(number: int, device: Device, *, epoch: int = 2, purpose: Purpose = Purpose.CLIENT) -> PutFragment:
-    block, content = BlockId(number.to_bytes(BLOCK_ID_BYTES)), b"%d" % number * 100
-    head = encode_head(
-        key=FragmentKey(block, 0),
-        profile=parse_scheme("none"),
-        block_length=len(content),
-        block_crc32c=crc32c(content),
-        length=len(content),
-        partition=0,
-        layout_epoch=LayoutEpoch(epoch),
-        owner=OWNER,
-        pages=page_checksums(content),
-    )
-    return PutFragment(
-        device=device.id,
-        key=FragmentKey(block, 0),
-        layout_epoch=LayoutEpoch(epoch),
-        head=head,
-        content=content,
-        purpose=purpose,
-    )
 
 
 async def test_one_stale_fragment_fails_alone_when_it_came_with_others(tmp_path: Path) -> None:

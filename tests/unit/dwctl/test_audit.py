@@ -13,9 +13,9 @@ from dwctl import live_view
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit import verifier
 from dwd.pb.admin.v1 import audit_pb2 as pb
+from tests.support.cli.replies import answer_in_turn
+from tests.support.features.evidence import GOLDEN
 from tests.unit.dwctl.conftest import Node, Ran
-from tests.unit.dwctl.test_events import answer_in_turn
-from tests.unit.features.audit.retention.test_verifier import GOLDEN
 
 Dwctl = Callable[..., Ran]
 EXPORT, PROOF = GOLDEN / "export-1.jsonl", GOLDEN / "proof-1.jsonl"

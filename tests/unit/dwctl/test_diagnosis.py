@@ -19,8 +19,8 @@ from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from tests.support.fakes.doctor import examine
 from tests.support.fakes.secrets import planted_secrets
+from tests.support.features.diagnosis import FIRING
 from tests.unit.dwctl.conftest import Node, Ran
-from tests.unit.features.diagnosis.test_checks import FIRING
 
 Dwctl = Callable[..., Ran]
 PLANTED = planted_secrets()

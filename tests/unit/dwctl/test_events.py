@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from dwctl import live_view
 from dwctl.commands.cluster import events
 from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import events_pb2 as pb
 from dwd.pb.admin.v1 import jobs_pb2
+from tests.support.cli.replies import answer_in_turn
 from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
@@ -26,21 +26,6 @@ def event(number: int, **more: Any) -> pb.Event:
 
 def page(*numbers: int, newest: int, oldest: int = 1, **more: Any) -> pb.ListEventsReply:
     return pb.ListEventsReply(events=map(event, numbers), oldest=f"e{oldest}", newest=f"e{newest}", **more)
-
-
-def answer_in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, *answers: Any) -> list[Any]:
-    """Returns the list that gathers the requests."""
-    left, asked = list(answers), []
-
-    def ask(_method: str, request: Any, **_options: object) -> Any:
-        asked.append(request)
-        if isinstance(answer := left.pop(0), BaseException):
-            raise answer
-        return answer
-
-    monkeypatch.setattr(node, "ask", ask)
-    monkeypatch.setattr(live_view, "REFRESH_SECONDS", 0)
-    return asked
 
 
 def test_events_are_listed_with_their_causes(dwctl: Dwctl, node: Node) -> None:

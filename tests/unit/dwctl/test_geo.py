@@ -5,13 +5,11 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import apsw
 import pytest
 
 from dwctl.commands.regions import geo as verbs
@@ -26,13 +24,13 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
 from dwd.regions.replication.tree import CompareRoot, TellLeaves, TellSightings
 from dwd.runtime.pacing import TokenBucket
+from tests.support.cli.regions import backup, rest
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.fakes.waiting import until
 from tests.unit.api.admin.settings.desk import operator
 
 Geo = Callable[..., Awaitable[Any]]
-TABLES = ("objects", "inline_data", "tombstones", "buckets", "shares", "entries", "leaves", "feeds", "debts")
 
 
 @pytest.fixture
@@ -60,27 +58,6 @@ def geo(dwctl: Callable[..., Any], node: Any, monkeypatch: pytest.MonkeyPatch) -
         return replace(ran, out="\n".join(printed))
 
     return run
-
-
-def backup(site: Site) -> Callable[[], None]:
-    """Returns what puts the objects and books of the site's shard back to how they are now."""
-    kept = {table: site.rows(f"SELECT * FROM {table}") for table in TABLES}
-
-    def restore() -> None:
-        with closing(apsw.Connection(site.rows("PRAGMA database_list")[0][2])) as database, database:
-            database.set_busy_timeout(30_000)
-            for table, rows in kept.items():
-                database.execute(f"DELETE FROM {table}")
-                for row in rows:
-                    database.execute(f"INSERT INTO {table} VALUES ({','.join('?' * len(row))})", row)
-
-    return restore
-
-
-async def rest(world: World) -> None:
-    """Returns once no shard has anything left to write."""
-    await world.converge()
-    await until(lambda: not any(site.rows("SELECT 1 FROM shares, feeds WHERE cursor < head") for site in world.sites))
 
 
 def differences(ran: Any) -> list[tuple[str, str, str]]:

@@ -21,8 +21,8 @@ from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import Authority, create_authority
 from dwd.pb.admin.v1 import operators_pb2 as pb
 from dwd.runtime.clock import SystemClock
+from tests.support.cli.credentials import Moved, write
 from tests.unit.dwctl.conftest import Node, Ran
-from tests.unit.dwctl.test_papers import Moved, write
 
 Dwctl = Callable[..., Ran]
 CLOCK = SystemClock()

@@ -10,7 +10,6 @@ import ssl
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -26,27 +25,14 @@ from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthen
 from dwd.base.exits import Exit, exit_code
 from dwd.base.ids import ClusterId, NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import Credential, request_certificate
+from dwd.net.pki.credentials import request_certificate
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 from dwd.runtime.clock import SystemClock
+from tests.support.cli.credentials import Moved, write
 from tests.unit.dwctl.conftest import Ran
 
-DAY_MS = 86_400_000
 HERE = ClusterId("ab" * 16)
 ELSEWHERE = ClusterId("cd" * 16)
-
-
-@dataclass
-class Moved:
-    """The machine's clock, some days off."""
-
-    days: float = 0
-
-    def monotonic(self) -> float:
-        return SystemClock().monotonic()
-
-    def unix_ms(self) -> int:
-        return SystemClock().unix_ms() + int(self.days * DAY_MS)
 
 
 @pytest.fixture(scope="module")
@@ -57,16 +43,6 @@ def authority() -> Authority:
 @pytest.fixture(scope="module")
 def other() -> Authority:
     return create_authority(ELSEWHERE, clock=Moved(-100))
-
-
-def write(context: ClusterContext, made: Credential) -> None:
-    for path, content in (
-        (context.authority, made.authority),
-        (context.certificate, made.certificate),
-        (context.key, made.key),
-    ):
-        path.write_bytes(content)
-        path.chmod(0o600)
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ from dwd.meta.core.shard.queries import GetUsage, HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from tests.support.fakes.meta_group import Group
 from tests.support.fakes.virtual_time import SeededRng
-from tests.unit.meta.test_versions_of_objects import delete, delete_version, lock, newest, put
+from tests.support.meta.versions import delete, delete_version, lock, newest, put
 
 FAR = Stamp(1 << 62)
 ENABLED, SUSPENDED, OFF = Versioning.ENABLED, Versioning.SUSPENDED, Versioning.OFF

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import BlockId, LogIndex
-from dwd.base.versions import NULL_VERSION, Versioning
+from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard.commands import (
     MOVED_MAX,
     CopyInsideShard,
@@ -29,12 +27,11 @@ from dwd.meta.core.shard.commands import (
     SettleBlocks,
     StageBlocks,
 )
-from dwd.meta.core.shard.queries import BucketBlocks, HeadObject
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.rows import OwnedBlock
 from tests.support.fakes.meta_group import Group, block
-from tests.unit.meta.test_versions_of_objects import newest, put
-
-OFF = Versioning.OFF
+from tests.support.meta.blocks import classes, move, put_blocks
+from tests.support.meta.versions import newest
 
 
 @pytest.fixture
@@ -42,15 +39,6 @@ def shard(tmp_path: Path) -> Iterator[Group]:
     group = newest(tmp_path)
     yield group
     group.close()
-
-
-def put_blocks(key: str, *blocks: StoredBlock, **changes: Any) -> Any:
-    length = sum(one.length for one in blocks)
-    return put(key, inline=None, size=length, blocks=blocks, versioning=OFF, **changes)
-
-
-def classes(shard: Group) -> dict[BlockId, str]:
-    return {one.stored.block: one.storage_class for one in shard.ask(BucketBlocks(bucket="b")).blocks}
 
 
 def due(shard: Group) -> dict[BlockId, OwnedBlock]:
@@ -62,15 +50,6 @@ def due(shard: Group) -> dict[BlockId, OwnedBlock]:
         if not page.more:
             return found
         after = page.blocks[-1].stored.block
-
-
-def move(shard: Group, *keys: str, to: str = "GLACIER") -> int:
-    moved = []
-    for key in keys:
-        row = shard.ask(HeadObject(bucket="b", key=key)).object
-        assert row is not None
-        moved.append(Moved(key=key, version=NULL_VERSION, seen=row.changed, headers=to.encode()))
-    return shard.send(MoveVersions(bucket="b", bucket_epoch=1, storage_class=to, versions=tuple(moved))).count
 
 
 def test_block_keeps_the_class_it_was_stored_for_when_it_is_stored_anew(shard: Group) -> None:

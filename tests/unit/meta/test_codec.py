@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
-import types
 import typing
-from enum import IntEnum
 from typing import Any
 
 import pytest
@@ -19,33 +16,9 @@ from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.outcome import decode_outcome, encode_outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import PutObject, ShardCommand
+from tests.support.meta.samples import sample
 
 COMMANDS = (*typing.get_args(ControlCommand), *typing.get_args(ShardCommand), RegisterSession, SetVersion)
-
-
-def sample(hint: Any, *, full: bool, salt: int = 0) -> Any:
-    """A value of a type: every field set, or as empty as can be."""
-    origin = typing.get_origin(hint)
-    if origin is tuple:
-        inner = typing.get_args(hint)[0]
-        return tuple(sample(inner, full=full, salt=n) for n in range(3)) if full else ()
-    if origin in (types.UnionType, typing.Union):
-        inner = next(part for part in typing.get_args(hint) if part is not types.NoneType)
-        return sample(inner, full=full) if full else None
-    if dataclasses.is_dataclass(hint):
-        hints = typing.get_type_hints(hint)
-        return hint(
-            **{f.name: sample(hints[f.name], full=full, salt=n) for n, f in enumerate(dataclasses.fields(hint))}
-        )
-    base = getattr(hint, "__supertype__", hint)
-    if isinstance(base, type) and issubclass(base, IntEnum):
-        return list(base)[-1 if full else 0]
-    return {
-        int: (1 << 62) + salt if full else 0,
-        str: f"é{salt}" if full else "",
-        bytes: b"\x00\xff" if full else b"",
-        bool: full,
-    }[base]
 
 
 @pytest.mark.parametrize("full", [True, False])

@@ -34,7 +34,7 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.migrations.commands import SetVersion
 from tests.support.fakes.meta_group import Group
 from tests.support.fakes.meta_nodes import add_node
-from tests.unit.meta.test_codec import sample
+from tests.support.meta.samples import sample
 
 N1, N2 = NodeId(1), NodeId(2)
 DISK = DeviceId(0x1234_5678_0000_0001)

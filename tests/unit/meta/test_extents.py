@@ -25,8 +25,8 @@ from dwd.meta.core.shard.commands import (
 from dwd.meta.core.shard.extents import Extent
 from dwd.meta.core.shard.queries import BucketBlocks, GetObject, HeadObject
 from tests.support.fakes.meta_group import Group, block
-from tests.unit.meta.test_block_classes import classes, move, put_blocks
-from tests.unit.meta.test_versions_of_objects import newest
+from tests.support.meta.blocks import classes, move, put_blocks
+from tests.support.meta.versions import newest
 
 GOLDEN = Path(__file__).parent / "golden"
 A, B = BlockId(bytes(range(16))), BlockId(bytes(range(16, 32)))

@@ -14,7 +14,7 @@ from dwd.meta.core.shard import read_aging, read_objects, read_uploads
 from dwd.meta.core.shard.commands import AgedVersions, CreateUpload
 from dwd.meta.core.shard.queries import ListObjects, ListUploads, ListVersions
 from tests.support.fakes.meta_group import Group
-from tests.unit.meta.test_versions_of_objects import newest, put
+from tests.support.meta.versions import newest, put
 
 HEADERS = b"h" * 1_000
 KEYS = [f"k{number}" for number in range(10)]

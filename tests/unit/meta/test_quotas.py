@@ -31,7 +31,7 @@ from dwd.meta.core.shard.commands import ChosenPart, CompleteUpload, CopyInsideS
 from dwd.meta.core.shard.rows import Room
 from dwd.meta.core.versions import NEWEST
 from tests.support.fakes.meta_group import Group, block
-from tests.unit.meta.test_versions_of_objects import newest, put
+from tests.support.meta.versions import newest, put
 
 OFF, ENABLED, SUSPENDED = Versioning.OFF, Versioning.ENABLED, Versioning.SUSPENDED
 TIGHT = Room(bytes=10, objects=2)

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.versions import NEWEST
 from dwd.objects.core.names import version_name
 from tests.support.fakes.meta_group import Group
-from tests.unit.meta.test_many_shards import KEYS, STARTS, Shards
+from tests.support.meta.shards import KEYS, STARTS, Shards
 
 EVERYTHING = ScanObjects(bucket="b", first=b"", end=LAST, facts=(ObjectFact.KEY,))
 PUT = PutObject(bucket="b", key="k", bucket_epoch=1, size=1, etag="e", inline=b"x")

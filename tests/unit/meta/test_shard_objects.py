@@ -44,18 +44,14 @@ from dwd.meta.core.shard.queries import (
 )
 from dwd.meta.core.versions import NEWEST, OLDEST
 from tests.support.fakes.meta_group import EPOCH_MS, Group, block
+from tests.support.meta.blocks import put_inline
 
 FAR = Stamp(1 << 62)
 
 
-def put(key: str = "k", data: bytes = b"sealed", **changes: Any) -> PutObject:
-    facts: dict[str, Any] = {"bucket": "b", "key": key, "bucket_epoch": 1, "size": len(data), "etag": "e-" + key}
-    return PutObject(**{**facts, "inline": data, **changes})
-
-
 def put_blocks(key: str, *numbers: int, length: int = 100, **changes: Any) -> PutObject:
     blocks = tuple(block(n, length) for n in numbers)
-    return put(key, **{"inline": None, "blocks": blocks, "size": length * len(blocks), **changes})
+    return put_inline(key, **{"inline": None, "blocks": blocks, "size": length * len(blocks), **changes})
 
 
 def gc_ids(shard: Group) -> list[int]:
@@ -68,7 +64,7 @@ def block_ids(shard: Group) -> list[int]:
 
 
 def test_object_is_read_back_when_put_inline(shard: Group) -> None:
-    receipt = shard.send(put("k", b"sealed bytes", headers=b"h", checksum="CRC32:x"))
+    receipt = shard.send(put_inline("k", b"sealed bytes", headers=b"h", checksum="CRC32:x"))
     answer = shard.ask(GetObject(bucket="b", key="k"))
     assert answer.inline == b"sealed bytes"
     assert answer.object is not None
@@ -98,8 +94,8 @@ def test_blocks_go_to_collector_when_object_is_overwritten_or_deleted(shard: Gro
 
 
 def test_inline_bytes_are_gone_when_object_is_replaced(shard: Group) -> None:
-    shard.send(put("k", b"old"))
-    shard.send(put("k", b"new"))
+    shard.send(put_inline("k", b"old"))
+    shard.send(put_inline("k", b"new"))
     assert shard.sql("SELECT data FROM inline_data") == [(b"new",)]
 
 
@@ -120,8 +116,8 @@ def test_put_obeys_precondition_when_one_is_given(
     shard: Group, precondition: Precondition, there: bool, code: str | None
 ) -> None:
     if there:
-        shard.send(put("k"))
-    outcome = shard.outcome(put("k", b"second", precondition=precondition))
+        shard.send(put_inline("k"))
+    outcome = shard.outcome(put_inline("k", b"second", precondition=precondition))
     assert (outcome.code if isinstance(outcome, DwError) else None) == code
     kept = shard.ask(GetObject(bucket="b", key="k")).inline
     assert kept == (b"second" if code is None else b"sealed" if there else None)
@@ -130,16 +126,19 @@ def test_put_obeys_precondition_when_one_is_given(
 @pytest.mark.parametrize(
     ("command", "code"),
     [
-        (put("k", size=5, inline=None), "meta.no_source"),
+        (put_inline("k", size=5, inline=None), "meta.no_source"),
         (put_blocks("k", 1, size=99), "meta.length"),
         (put_blocks("k", 1, 1), "meta.block_twice"),
-        (put("k", inline=b"x", blocks=(block(1),)), "meta.two_sources"),
-        (put("", b"x"), "meta.key_length"),
-        (put("x" * 1025, b"x"), "meta.key_length"),
-        (put("k", headers=b"h" * 20_000), "meta.headers_length"),
+        (put_inline("k", inline=b"x", blocks=(block(1),)), "meta.two_sources"),
+        (put_inline("", b"x"), "meta.key_length"),
+        (put_inline("x" * 1025, b"x"), "meta.key_length"),
+        (put_inline("k", headers=b"h" * 20_000), "meta.headers_length"),
         (put_blocks("k", *range(1, 66)), "meta.object_too_large"),
-        (put("k", inline=None, blocks=(block(1, ms=EPOCH_MS - 13 * 3600 * 1000),), size=100), "meta.block_too_old"),
-        (put("k", inline=None, staged=5, size=100), "meta.no_such_list"),
+        (
+            put_inline("k", inline=None, blocks=(block(1, ms=EPOCH_MS - 13 * 3600 * 1000),), size=100),
+            "meta.block_too_old",
+        ),
+        (put_inline("k", inline=None, staged=5, size=100), "meta.no_such_list"),
     ],
 )
 def test_put_is_refused_without_a_trace_when_it_makes_no_sense(shard: Group, command: PutObject, code: str) -> None:
@@ -251,7 +250,7 @@ def test_dropped_list_is_collected_once(shard: Group) -> None:
 
 def test_repair_queue_follows_block_rows_when_they_change(shard: Group) -> None:
     hurt = block(1, missing=(2,), handoffs=(Handoff(index=0, device=DeviceId(9)),))
-    shard.send(put("k", inline=None, blocks=(hurt, block(2)), size=200))
+    shard.send(put_inline("k", inline=None, blocks=(hurt, block(2)), size=200))
     assert [b.stored for b in shard.ask(RepairPage()).blocks] == [hurt]
     assert shard.ask(GetCounts()).not_fully_redundant == 1
     better = replace(hurt, missing=(), layout_epoch=LayoutEpoch(2))
@@ -272,7 +271,7 @@ def test_repair_queue_follows_block_rows_when_they_change(shard: Group) -> None:
 
 def test_repair_is_refused_when_its_fragments_were_written_too_long_ago(shard: Group) -> None:
     """Else whoever removes strays could remove what a row is about to name."""
-    shard.send(put("k", inline=None, blocks=(block(1, missing=(2,)),), size=100))
+    shard.send(put_inline("k", inline=None, blocks=(block(1, missing=(2,)),), size=100))
     old, made = block(1, missing=(2,)), stamp_of(shard.now_ms)
     shard.now_ms += FIRST_NAMED_MS_MAX + 1
     with pytest.raises(Conflict, match="too long ago"):
@@ -285,7 +284,7 @@ def test_rows_are_swapped_together_up_to_the_first_that_is_refused(shard: Group)
     for version in range(OLDEST + 1, NEWEST + 1):
         shard.send(SetVersion(version=version))
     hurt = tuple(block(number, missing=(2,)) for number in (1, 2, 3))
-    shard.send(put("k", inline=None, blocks=hurt, size=300))
+    shard.send(put_inline("k", inline=None, blocks=hurt, size=300))
     one, two, three = (UpdateBlock(old=old, new=replace(old, missing=())) for old in hurt)
     assert shard.send(UpdateBlocks(updates=(one, replace(two, old=block(2, missing=(1,))), three))).count == 1
     assert {owned.stored for owned in shard.ask(RepairPage()).blocks} == set(hurt[1:])
@@ -294,7 +293,7 @@ def test_rows_are_swapped_together_up_to_the_first_that_is_refused(shard: Group)
 
 
 def test_rows_advance_together_but_for_those_that_changed(shard: Group) -> None:
-    shard.send(put("k", inline=None, blocks=(block(1), block(2), block(3, missing=(0,))), size=300))
+    shard.send(put_inline("k", inline=None, blocks=(block(1), block(2), block(3, missing=(0,))), size=300))
     stale = replace(block(2), layout_epoch=LayoutEpoch(7))
     command = AdvanceBlocks(blocks=(block(1), stale, block(3, missing=(0,)), block(9)), layout_epoch=LayoutEpoch(2))
     assert shard.send(command).count == 1
@@ -302,9 +301,9 @@ def test_rows_advance_together_but_for_those_that_changed(shard: Group) -> None:
 
 
 def test_feed_names_latest_state_of_each_key_in_log_order(shard: Group) -> None:
-    shard.send(put("a"))
-    shard.send(put("b"))
-    shard.send(put("a", b"again"))
+    shard.send(put_inline("a"))
+    shard.send(put_inline("b"))
+    shard.send(put_inline("a", b"again"))
     shard.send(DeleteObject(bucket="b", key="b", bucket_epoch=1))
     page = shard.ask(ChangesPage(after=LogIndex(0)))
     assert [(c.key, c.deleted) for c in page.changes] == [("a", False), ("b", True)]
@@ -315,24 +314,24 @@ def test_feed_names_latest_state_of_each_key_in_log_order(shard: Group) -> None:
 
 
 def test_writes_are_refused_when_bucket_is_sealed_or_view_is_old(shard: Group) -> None:
-    shard.send(put("k", bucket_epoch=5))
+    shard.send(put_inline("k", bucket_epoch=5))
     sealed = shard.send(SealBucket(bucket="b", bucket_epoch=5))
     assert sealed.count == 1
     with pytest.raises(Busy):
-        shard.send(put("x", bucket_epoch=5))
+        shard.send(put_inline("x", bucket_epoch=5))
     with pytest.raises(Conflict):
-        shard.send(put("x", bucket_epoch=4))
-    shard.send(put("x", bucket_epoch=6))
+        shard.send(put_inline("x", bucket_epoch=4))
+    shard.send(put_inline("x", bucket_epoch=6))
     shard.send(UnsealBucket(bucket="b", bucket_epoch=7))
     with pytest.raises(Conflict):
-        shard.send(put("x", bucket_epoch=6))
-    shard.send(put("x", bucket_epoch=7))
+        shard.send(put_inline("x", bucket_epoch=6))
+    shard.send(put_inline("x", bucket_epoch=7))
     assert shard.ask(GetUsage(bucket="b")).buckets[0].objects == 2
 
 
 def test_listing_rolls_up_and_continues_when_delimited(shard: Group) -> None:
     for key in ("a", "d/1", "d/2", "d/e/3", "f", "ö/1"):
-        shard.send(put(key))
+        shard.send(put_inline(key))
     first = shard.ask(ListObjects(bucket="b", delimiter="/", limit=2))
     assert ([o.key for o in first.objects], first.prefixes, first.truncated) == (["a"], ("d/",), True)
     second = shard.ask(ListObjects(bucket="b", delimiter="/", after=first.next_after))

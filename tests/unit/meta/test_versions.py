@@ -18,7 +18,7 @@ from dwd.raft.core.types import Entry
 from tests.support.fakes.meta_group import SHARD, Group, content_hash
 from tests.support.fakes.meta_nodes import running, soon
 from tests.support.fakes.waiting import until
-from tests.unit.meta.test_shard_objects import put
+from tests.support.meta.blocks import put_inline
 
 
 def widen(tx: Tx) -> None:
@@ -106,7 +106,7 @@ def entries(group: Group, *commands: Command) -> list[Entry]:
 
 
 COMMANDS: dict[GroupId, tuple[Command, ...]] = {
-    SHARD: (put("a"), SetVersion(version=2), put("b"), Checkpoint(definition=1), put("a")),
+    SHARD: (put_inline("a"), SetVersion(version=2), put_inline("b"), Checkpoint(definition=1), put_inline("a")),
     CONTROL_GROUP: (
         CreateUser(name="a"),
         SetVersion(version=2),
@@ -138,7 +138,7 @@ def test_databases_are_equal_when_the_raise_stands_elsewhere_in_its_batch(
 
 def test_version_and_tables_are_as_before_when_the_batch_fails(group: Group) -> None:
     log = entries(group, SetVersion(version=2), Checkpoint(definition=1))
-    wrong = put("k") if group.group == CONTROL_GROUP else CreateUser(name="u")
+    wrong = put_inline("k") if group.group == CONTROL_GROUP else CreateUser(name="u")
     with pytest.raises(InvariantViolation):
         group.machine.apply([*log, group.entry(wrong, after=2, sequence=3, lowest=1, version=1)])
     assert group.machine.version() == stored(group) == 1
@@ -228,6 +228,6 @@ async def test_group_stops_on_the_node_that_does_not_know_the_version_and_goes_o
         assert isinstance(failed, VersionRefused)
         assert "upgrade" in failed.hint
         assert hosts[3].status(CONTROL_GROUP).failed is None
-        await client.keyed(put("after"), deadline=soon())
+        await client.keyed(put_inline("after"), deadline=soon())
         await until(lambda: [hosts[n].status(SHARD).version for n in (1, 2)] == [2, 2])
         assert client.version(SHARD) == 2

@@ -13,21 +13,17 @@ from dwd.base.clock import Rng
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import Stamp
 from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, Lock, LockMode, Versioning
-from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import (
     ChosenPart,
     CompleteUpload,
     CopyInsideShard,
     CreateUpload,
-    DeleteObject,
     DeleteSeen,
-    DeleteVersion,
     DescribeObject,
     ExpireAbandoned,
     LockVersion,
     Precondition,
-    PutObject,
     PutPart,
 )
 from dwd.meta.core.shard.queries import (
@@ -40,13 +36,12 @@ from dwd.meta.core.shard.queries import (
     ListVersions,
 )
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.versions import NEWEST
 from tests.support.fakes.meta_group import EPOCH_MS, Group, block
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.meta.versions import ENABLED, OFF, SUSPENDED, delete, delete_version, lock, newest, put
 
 FAR = Stamp(1 << 62)
 KEYS = ("a/1", "a/2", "b", "c/x/1", "d")
-ENABLED, SUSPENDED, OFF = Versioning.ENABLED, Versioning.SUSPENDED, Versioning.OFF
 
 
 @pytest.fixture
@@ -54,27 +49,6 @@ def shard(tmp_path: Path) -> Any:
     group = newest(tmp_path)
     yield group
     group.close()
-
-
-def newest(directory: Path) -> Group:
-    """A shard of the newest version."""
-    group = Group(directory)
-    for version in range(group.machine.version() + 1, NEWEST + 1):
-        group.send(SetVersion(version=version))
-    return group
-
-
-def put(key: str = "k", data: bytes = b"bytes", **changes: Any) -> PutObject:
-    facts: dict[str, Any] = {"bucket": "b", "key": key, "bucket_epoch": 1, "size": len(data), "etag": data.decode()}
-    return PutObject(**{**facts, "inline": data, "versioning": ENABLED, **changes})
-
-
-def delete(key: str = "k", **changes: Any) -> DeleteObject:
-    return DeleteObject(**{"bucket": "b", "key": key, "bucket_epoch": 1, "versioning": ENABLED, **changes})
-
-
-def delete_version(version: int, key: str = "k", **changes: Any) -> DeleteVersion:
-    return DeleteVersion(**{"bucket": "b", "key": key, "bucket_epoch": 1, "version": version, **changes})
 
 
 def versions(shard: Group, **changes: Any) -> list[ObjectRow]:
@@ -227,10 +201,6 @@ class TestLocks:
             shard.send(put(versioning=OFF, lock=Lock(hold=True)))
         with pytest.raises(NotFound):
             shard.send(lock(LATEST, Lock(mode=LockMode.GOVERNANCE, until_unix_ms=1)))
-
-
-def lock(version: int, retention: Lock, *, bypass: bool = False) -> LockVersion:
-    return LockVersion(bucket="b", key="k", bucket_epoch=1, version=version, retention=retention, bypass=bypass)
 
 
 def test_description_changes_the_version_seen_or_nothing(shard: Group) -> None:

@@ -23,7 +23,7 @@ from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.processes import listening_ports, lock_holder
-from tests.unit.node.test_initialise import init
+from tests.support.node.initialization import init
 
 
 @contextmanager

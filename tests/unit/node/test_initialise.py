@@ -21,18 +21,12 @@ from dwd.net.pki.tokens import JoinToken, decode_token, encode_token
 from dwd.node.config.settings import Settings
 from dwd.node.membership.removal import write_removed
 from dwd.node.setup import join as joining
-from dwd.node.setup.initialise import Initialised, initialise, load_bootstrap
-from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.node.setup.initialise import load_bootstrap
+from dwd.runtime.clock import SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
+from tests.support.node.initialization import CLOCK, init
 from tests.unit.node.conftest import write_settings
-
-CLOCK = SystemClock()
-
-
-def init(settings: Settings) -> Initialised:
-    folder = settings.node.identity_dir.parent / "operator"
-    return initialise(settings, cluster_name="lab", operator_dir=folder, clock=CLOCK, rng=SystemRng())
 
 
 def authority_of(paths: Paths) -> Authority:

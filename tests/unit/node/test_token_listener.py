@@ -9,41 +9,18 @@ from typing import Any
 import grpc
 import pytest
 
-from dwctl.client import channel_options, translate
+from dwctl.client import channel_options
 from dwd.api.plugins.access import PREFIX
 from dwd.base.errors import Unavailable
 from dwd.base.validation.rates import Rate
-from dwd.meta.core.control.rows import ApiTokenRow, Standing, TokenRole
+from dwd.meta.core.control.rows import Standing, TokenRole
 from dwd.net.pki.authority import create_authority
 from dwd.net.rpc.server import RpcServer
 from dwd.node.serving.token_listener import TokenAdmission
-from tests.support.fakes.rest import MemoryTokens
+from tests.support.node.token_listener import SECONDS, Door
 from tests.unit.net.rpc.conftest import CLUSTER, Handlers, SkewedClock, World
 
 BURST = 5
-SECONDS = 60
-
-
-class Door(MemoryTokens):
-    """Stands in for the copy of control and its freshness, and calls the server."""
-
-    channel: Any
-
-    def api_token(self, token: str) -> ApiTokenRow | None:
-        return self.rows.get(token)
-
-    def require(self) -> None:
-        if self.trouble is not None:
-            raise self.trouble
-
-    async def call(self, word: str, method: str = "ClusterStatus") -> str:
-        """Returns the code of the refusal, or nothing."""
-        metadata = [("authorization", f"Bearer {word}")] if word else []
-        try:
-            await self.channel.unary_unary(f"{PREFIX}Admin/{method}")(b"", metadata=metadata, timeout=SECONDS)
-        except grpc.RpcError as error:
-            return translate(error, changing=False).code
-        return ""
 
 
 @pytest.fixture

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -22,8 +19,7 @@ from dwd.meta.core.shard.commands import DueBlocks, Moved, MoveVersions
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.state import Shard
 from dwd.objects.core.ranges import RangeRequest
-from dwd.objects.put_batcher import PutBatcher
-from dwd.objects.values import ObjectHeaders, Precondition
+from dwd.objects.values import Precondition
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
@@ -34,48 +30,21 @@ from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.regions import federation
 from tests.support.fakes.restore_site import OWNER, Site, kinds_of
 from tests.support.fakes.waiting import until
-from tests.unit.objects.bodies import ADMIN, BytesBody
-from tests.unit.objects.test_shared_parts import COLD, SEALED, compose, compress
-from tests.unit.objects.test_versions_harm import collect
-from tests.unit.regions.strong.test_strong_buckets import make_strong
-
-SIZE = 140_000
-
-
-def body(key: str) -> bytes:
-    return hashlib.shake_128(key.encode()).digest(SIZE - 8_000) + bytes(8_000)
-
-
-async def put(node: ObjectNode, key: str, bucket: str = "bkt", **how: Any) -> None:
-    how.setdefault("headers", ObjectHeaders())
-    await node.service.put(ADMIN, bucket, key, BytesBody(body(key)), deadline=soon(), **how)
-
-
-async def read(node: ObjectNode, key: str, **how: Any) -> bytes:
-    reader = await node.service.open(ADMIN, "bkt", key, deadline=soon(), **how)
-    return b"".join([chunk async for chunk in reader.chunks()])
-
-
-@asynccontextmanager
-async def gathered(node: ObjectNode, *keys: str, bucket: str = "bkt", **how: Any) -> AsyncIterator[list[Any]]:
-    """Has the puts wait, in this order, behind that of "lone". They have all ended after the context."""
-    node.shelf.gate, puts = asyncio.Event(), list[Any]()
-    with (
-        patch("dwd.objects.put_batcher.WAIT_SECONDS_MAX", 3_600),
-        patch.object(PutBatcher, "write", autospec=True, side_effect=PutBatcher.write) as write,
-    ):
-        for key in ("lone", *keys):
-            puts.append(node.context.tasks.spawn(put(node, key, bucket, **how), name=key))
-            await until(lambda: write.call_count == len(puts))
-        yield puts[1:]
-        node.shelf.gate.set()
-        await asyncio.wait(puts)
-
-
-async def together(node: ObjectNode, *keys: str, **how: Any) -> None:
-    async with gathered(node, *keys, **how) as puts:
-        pass
-    await asyncio.gather(*puts)
+from tests.support.objects.faults import collect
+from tests.support.objects.shared_blocks import (
+    COLD,
+    SEALED,
+    SIZE,
+    body,
+    compose,
+    compress,
+    gathered,
+    put,
+    read,
+    together,
+)
+from tests.support.regions.strong import make_strong
+from tests.unit.objects.bodies import ADMIN
 
 
 async def delete(node: ObjectNode, *keys: str) -> None:

@@ -2,37 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
-from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Corrupt, DwError
-from dwd.base.ids import BlockId, stamp_of
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
 from dwd.meta.core.control.commands import SetBucketDocument, SetBucketPolicy
 from dwd.meta.core.control.documents import ENABLED, VERSIONING
-from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket
-from dwd.meta.core.shard.queries import BlockPage
+from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.objects.values import CopySource, ObjectHeaders, VersionRequest
-from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.shared_blocks import move, rows
 from tests.unit.objects.bodies import ADMIN, Pieces
-
-
-async def rows(node: ObjectNode) -> list[StoredBlock]:
-    (group,) = node.meta.holders("bkt")
-    page = await node.meta.read_group(group, BlockPage(first=0, last=0xFFFF), deadline=soon())
-    return sorted((owned.stored for owned in page.blocks), key=lambda row: row.block)
-
-
-async def move(node: ObjectNode, old: StoredBlock) -> None:
-    """Under a new id; the old bytes are collected at once."""
-    (group,) = node.meta.holders("bkt")
-    block = BlockId(stamp_of(CLOCK.unix_ms()).to_bytes(8) + b"moved!" + old.block[-2:])
-    node.shelf.held[block] = node.shelf.held.pop(old.block)
-    await node.meta.shard(group, ReplaceBlock(old=old, new=replace(old, block=block)), deadline=soon())
 
 
 async def test_a_reader_goes_on_when_blocks_are_stored_anew_under_its_hands(node: ObjectNode) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import math
 from dataclasses import replace
 from pathlib import Path
@@ -18,19 +17,16 @@ from dwd.base.units import MIB
 from dwd.meta.core.shard.commands import SharePart
 from dwd.meta.core.shard.queries import GetObject
 from dwd.objects.core.ranges import RangeRequest
-from dwd.objects.encryption import Encryption, EncryptionMode
-from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
+from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.regions import federation
 from tests.support.fakes.waiting import until
+from tests.support.objects.faults import collect
+from tests.support.objects.shared_blocks import COLD, SEALED, compose, compress, move, rows
 from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
-from tests.unit.objects.test_moved import move, rows
-from tests.unit.objects.test_versions_harm import collect
 
 SMALL = pattern(100_000)
-SEALED = {"encryption": Encryption(mode=EncryptionMode.CLUSTER)}
-COLD = {"headers": ObjectHeaders(storage_class="GLACIER")}
 
 
 async def put(node: ObjectNode, data: bytes, **how: Any) -> None:
@@ -38,27 +34,9 @@ async def put(node: ObjectNode, data: bytes, **how: Any) -> None:
     await node.service.put(ADMIN, "bkt", "source", BytesBody(data), deadline=soon(), **how)
 
 
-async def compose(node: ObjectNode, data: bytes, *ranges: tuple[int, int], bucket: str = "bkt", **how: Any) -> bytes:
-    """Makes "copy" of ranges of "source", which holds `data`. Returns what it has to hold."""
-    how.setdefault("headers", ObjectHeaders())
-    service, source, parts = node.service, CopySource(bucket="bkt", key="source"), []
-    upload = (await service.create_upload(ADMIN, bucket, "copy", checksum_kind=None, deadline=soon(), **how)).upload_id
-    for number, (first, end) in enumerate(ranges, 1):
-        wanted = RangeRequest(first=first, last=end - 1)
-        await service.copy_part(ADMIN, source, wanted, bucket, "copy", upload, number, deadline=soon())
-        parts.append(CompletedPart(number=number, etag=hashlib.md5(data[first:end]).hexdigest()))
-    await service.complete_upload(ADMIN, bucket, "copy", upload, tuple(parts), deadline=soon())
-    return b"".join(data[first:end] for first, end in ranges)
-
-
 async def read(node: ObjectNode, bucket: str = "bkt", **how: Any) -> bytes:
     reader = await node.service.open(ADMIN, bucket, "copy", deadline=soon(), **how)
     return b"".join([bytes(chunk) async for chunk in reader.chunks()])
-
-
-async def compress(node: ObjectNode, level: int) -> None:
-    off = Encryption(mode=EncryptionMode.NONE)
-    await node.service.set_bucket_at_rest(ADMIN, "bkt", compression=level, encryption=off, deadline=soon())
 
 
 @pytest.mark.parametrize("level", [0, 1])

@@ -17,8 +17,6 @@ from dwd.api.s3.body import UploadBody
 from dwd.api.s3.core.payload import plan_payload
 from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
-from dwd.meta.client import MetaClient
-from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DropStaged, PutObject, PutPart, StageBlocks
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.objects.memory_budgets import WRITING_BYTES_MAX
@@ -31,6 +29,7 @@ from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
 from tests.support.fakes.waiting import until
+from tests.support.objects.faults import failing
 from tests.unit.objects.bodies import ADMIN, Pieces, pattern
 
 
@@ -44,23 +43,6 @@ async def counts(node: ObjectNode) -> tuple[int, int]:
     """Objects, and blocks that metadata answers for."""
     answer = await node.meta.read_group(SHARD, GetCounts(), deadline=soon())
     return answer.objects, answer.blocks
-
-
-def failing(monkeypatch: pytest.MonkeyPatch, command: type[Any], error: DwError, *, after: bool = False) -> list[Any]:
-    """Proposals of `command` fail: before they reach the log, or once they took effect. Returns what was proposed."""
-    seen: list[Any] = []
-    proposing = MetaClient.keyed
-
-    async def keyed(self: MetaClient, wanted: Any, **options: Any) -> Receipt:
-        seen.append(wanted)
-        if not isinstance(wanted, command):
-            return await proposing(self, wanted, **options)
-        if after:
-            await proposing(self, wanted, **options)
-        raise error
-
-    monkeypatch.setattr(MetaClient, "keyed", keyed)
-    return seen
 
 
 async def test_every_written_block_is_given_up_when_the_body_breaks_off(node: ObjectNode) -> None:

@@ -5,74 +5,20 @@ acknowledged is lost, none that was deleted comes back.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field, replace
-from enum import Enum
+from dataclasses import dataclass, field
 from itertools import count
-from types import SimpleNamespace
-from typing import Any
 
 from dwd.base.errors import OutcomeUnknown, Unavailable
-from dwd.base.ids import Stamp, stamp_of
 from dwd.base.versions import Versioning
-from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
-from dwd.meta.core.shard.queries import GcPage
 from dwd.objects.service import ObjectService
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders, VersionRequest
-from tests.support.fakes.meta_nodes import SHARD, soon
+from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.faults import Gateway, Harm, collect
 from tests.unit.objects.bodies import ADMIN, BytesBody
 
-FAR = stamp_of(1 << 45)
 LARGE = 20_000
 """More than rides in a command."""
-
-
-class Harm(Enum):
-    """What happens to a gateway at a change that it makes."""
-
-    DIES_BEFORE = "it dies before"
-    DIES_AFTER = "it dies after, so nobody hears of it"
-    REFUSED = "it is refused, and tidies up"
-    UNANSWERED = "it is done, and the answer lost"
-
-
-class Gateway:
-    """A gateway that meets `harm` at its change number `at`. Stands for its `meta` and its `blocks`."""
-
-    def __init__(self, node: ObjectNode, harm: Harm, at: int) -> None:
-        self._node, self._harm, self._left = node, harm, at
-        self.dead = self.struck = False
-        part: Any = self
-        blocks: Any = SimpleNamespace(read=node.shelf.read, write=self.write, discard=self.discard)
-        self.service = ObjectService(replace(node.context, meta=part, blocks=blocks))
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._node.meta, name)
-
-    async def keyed(self, *arguments: Any, **more: Any) -> Any:
-        return await self._change(lambda: self._node.meta.keyed(*arguments, **more))
-
-    async def shard(self, *arguments: Any, **more: Any) -> Any:
-        return await self._change(lambda: self._node.meta.shard(*arguments, **more))
-
-    async def write(self, *arguments: Any, **more: Any) -> Any:
-        return await self._change(lambda: self._node.shelf.write(*arguments, **more))
-
-    def discard(self, blocks: Any) -> None:
-        if not self.dead:
-            self._node.shelf.discard(blocks)
-
-    async def _change(self, make: Callable[[], Awaitable[Any]]) -> Any:
-        if self.dead:
-            raise Unavailable("test.dead", "the gateway is dead")
-        self._left -= 1
-        if self._left != -1:
-            return await make()
-        self.struck, self.dead = True, self._harm in {Harm.DIES_BEFORE, Harm.DIES_AFTER}
-        if self._harm in {Harm.DIES_BEFORE, Harm.REFUSED}:
-            raise Unavailable("test.refused", "nothing was changed")
-        await make()
-        raise OutcomeUnknown("test.unanswered", "nobody knows")
 
 
 @dataclass(kw_only=True)
@@ -189,16 +135,6 @@ class Client:
     async def read(self, version: str) -> bytes:
         reader = await self.node.service.open(ADMIN, "bkt", "k", version=version, deadline=soon())
         return b"".join([bytes(chunk) async for chunk in reader.chunks()])
-
-
-async def collect(node: ObjectNode) -> int:
-    """Give up what dead gateways left, and every block that nothing names any more; how many there were."""
-    await node.meta.shard(SHARD, ExpireAbandoned(lists_before=FAR, uploads_before=FAR, limit=100), deadline=soon())
-    while (await node.meta.shard(SHARD, Drain(limit=100), deadline=soon())).more:
-        pass
-    rows = (await node.meta.read_group(SHARD, GcPage(before=Stamp(FAR), limit=1_000), deadline=soon())).rows
-    node.shelf.discard([row.stored for row in rows if row.stored.block in node.shelf.held])
-    return len(rows)
 
 
 async def test_no_version_is_lost_or_comes_back_whatever_happens_to_gateways(node: ObjectNode) -> None:

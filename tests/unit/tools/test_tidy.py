@@ -143,3 +143,7 @@ def test_trace_of_a_machine_is_found_when_in_any_file(tmp_path: Path, name: str,
 def test_binary_files_are_left_alone_when_searched(tmp_path: Path) -> None:
     (tmp_path / "golden.bin").write_bytes(b"\0\1 /wo" + b"rk/main")
     assert list(tidy.found(tmp_path, ["golden.bin"])) == []
+
+
+def test_import_of_a_test_file_is_found(tmp_path: Path) -> None:
+    assert "imports a test file" in only(tmp_path, "from tests.unit.test_a import sample\n", "tests/unit/test_b.py")

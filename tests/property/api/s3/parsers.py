@@ -18,7 +18,7 @@ from dwd.base.work import finish
 from tests.property.api.s3.documents import DOCUMENTS
 from tests.property.api.s3.garbling import Garbler
 from tests.property.api.s3.heads import READERS, head_of
-from tests.unit.api.s3.test_forms import form, policy
+from tests.support.s3.forms import form, policy
 
 _CHUNKS = (
     b"5;chunk-signature=ab\r\nhello\r\n10;chunk-signature=cd\r\n0123456789abcdef\r\n0;chunk-signature=ef\r\n"

@@ -12,7 +12,7 @@ from dwd.api.admin.rpc import recovery
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
 from dwd.raft.quorum_loss.plan import GroupMember
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.api.admin.test_recovery_of_moved_nodes import ASKED, MEMBERS, Finder, context, report
+from tests.support.node.recovery import ASKED, MEMBERS, Finder, context, report
 
 
 @pytest.mark.parametrize(("voters", "said"), [(MEMBERS, "will be reused"), (MEMBERS[:2], ""), ((), "audit restart")])

@@ -9,8 +9,9 @@ from urllib.parse import quote
 import pytest
 
 from dwd.runtime.clock import SystemClock
-from tests.support.fakes.gateway import Answer, Gateway, gateway
+from tests.support.fakes.gateway import Gateway, gateway
 from tests.support.fakes.memory_objects import MemoryObjects
+from tests.support.s3.requests import begun, told
 from tests.unit.api.s3.documents import text, texts
 
 
@@ -19,14 +20,6 @@ async def running() -> AsyncIterator[Gateway]:
     async with gateway(objects=MemoryObjects(SystemClock(), part_bytes_min=1)) as made:
         assert (await made.call("PUT", "/bkt")).status == 200
         yield made
-
-
-def told(answer: Answer) -> tuple[int, str]:
-    return answer.status, text(answer, "Code")
-
-
-async def begun(running: Gateway, key: str = "k") -> str:
-    return text(await running.call("POST", f"/bkt/{key}?uploads"), "UploadId")
 
 
 async def test_content_encoding_keeps_its_spacing_and_loses_aws_chunked(running: Gateway) -> None:

@@ -23,9 +23,9 @@ from tests.s3.streaming import streaming_put
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
+from tests.support.s3.lifecycle import configuration, rule
+from tests.support.s3.requests import begun, told
 from tests.unit.api.s3.documents import text, texts
-from tests.unit.api.s3.test_answers_as_aws import begun, told
-from tests.unit.api.s3.test_lifecycle import configuration, rule
 
 REGION = "eu-west-1"
 UNSIGNED = {"x-amz-content-sha256": "UNSIGNED-PAYLOAD"}

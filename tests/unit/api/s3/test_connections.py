@@ -15,7 +15,7 @@ from dwd.runtime.descriptors import RESERVED
 from tests.support.descriptors import no_descriptors_left
 from tests.support.fakes.gateway import Gateway, gateway
 from tests.support.fakes.waiting import until
-from tests.unit.api.s3.test_server import Gated
+from tests.support.s3.gated_service import Gated
 
 HALF = b"GET /bkt/k HTTP/1.1\r\nHost: x\r\nX-Half: "
 

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import hashlib
-
 import pytest
 
 from dwd.api.s3.core.encryption import (
@@ -21,19 +18,9 @@ from dwd.objects.core.encryption_options import (
     NO_OPTIONS,
 )
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
+from tests.support.s3.requests import KEY, MINE, SSE, named
 
-KEY = bytes(range(32))
-SSE = "x-amz-server-side-encryption"
-MINE = {
-    f"{SSE}-customer-algorithm": "AES256",
-    f"{SSE}-customer-key": base64.b64encode(KEY).decode(),
-    f"{SSE}-customer-key-md5": base64.b64encode(hashlib.md5(KEY).digest()).decode(),
-}
 CLUSTER = Encryption(mode=EncryptionMode.CLUSTER)
-
-
-def named(name: str) -> Encryption:
-    return Encryption(mode=EncryptionMode.NAMED_KEY, named_key=name)
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import base64
 import hmac
-import json
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -15,18 +13,9 @@ from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, FormReader, boundary_o
 from dwd.api.s3.core.post_policy import SizeRange, check_policy, read_form_claim
 from dwd.base.errors import DwError, InvalidArgument
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
+from tests.support.s3.forms import FORM_TYPE, form, policy
 
 NOW_MS = 1_700_000_000_000
-FORM_TYPE = {"content-type": "multipart/form-data; boundary=XyZ"}
-
-
-def form(fields: dict[str, str], content: bytes, *, filename: str = "a.txt", boundary: str = "XyZ") -> bytes:
-    parts = [
-        f'--{boundary}\r\nContent-Disposition: form-data; name="{name}"\r\n\r\n{value}\r\n'.encode()
-        for name, value in fields.items()
-    ]
-    head = f'--{boundary}\r\nContent-Disposition: form-data; name="file"; filename="{filename}"\r\n\r\n'
-    return b"".join(parts) + head.encode() + content + f"\r\n--{boundary}--\r\n".encode()
 
 
 @given(
@@ -87,11 +76,6 @@ def test_boundary_is_read_quoted_or_bare() -> None:
     ):
         with pytest.raises(InvalidArgument):
             boundary_of(text)
-
-
-def policy(*conditions: Any, expiration: str = "2100-01-01T00:00:00Z", **more: Any) -> str:
-    text = json.dumps({"expiration": expiration, "conditions": list(conditions), **more})
-    return base64.b64encode(text.encode()).decode()
 
 
 def judged(encoded: str, **fields: str) -> SizeRange | None:

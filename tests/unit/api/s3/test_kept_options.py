@@ -16,9 +16,9 @@ from tests.support.fakes.gateway import gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.regions import BUCKET, USER, federation
-from tests.unit.api.s3.test_access import Door, door, text
-from tests.unit.api.s3.test_encryption import MINE, SSE, named
-from tests.unit.api.s3.test_forms import FORM_TYPE, form
+from tests.support.s3.access import Door, door, text
+from tests.support.s3.forms import FORM_TYPE, form
+from tests.support.s3.requests import MINE, SSE, named
 
 __all__ = ["door"]
 CONTEXT, BUCKET_KEY = f"{SSE}-context", f"{SSE}-bucket-key-enabled"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import hmac
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -16,15 +14,10 @@ from botocore.credentials import Credentials
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.core.control.commands import CreateUser
-from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.api.s3.test_forms import form
-
-HEAD = (
-    "POST /bkt HTTP/1.1\r\nHost: s3\r\nContent-Type: multipart/form-data; boundary=XyZ\r\n"
-    "Content-Length: {}\r\na: b\r\n\r\n"
-)
+from tests.support.s3.forms import HEAD, form, post, signed
 
 
 @pytest.fixture
@@ -34,19 +27,6 @@ async def s3(tmp_path: Path) -> AsyncIterator[Gateway]:
         async with gateway(GatewayOptions(port=0), objects=node.service) as running:
             await running.call("PUT", "/bkt")
             yield running
-
-
-def signed(fields: dict[str, str], *conditions: object, secret: str = SECRET_KEY) -> dict[str, str]:
-    named = [*conditions, {"bucket": "bkt"}, *({name: value} for name, value in fields.items())]
-    policy = base64.b64encode(json.dumps({"expiration": "2100-01-01T00:00:00Z", "conditions": named}).encode())
-    signature = base64.b64encode(hmac.digest(secret.encode(), policy, "sha1")).decode()
-    return {**fields, "AWSAccessKeyId": ACCESS_KEY, "policy": policy.decode(), "signature": signature}
-
-
-async def post(s3: Gateway, fields: dict[str, str], content: bytes = b"content", *, header: str = "a: b") -> Answer:
-    body = form(fields, content)
-    await s3.send(HEAD.format(len(body)).replace("a: b", header).encode() + body)
-    return await s3.receive()
 
 
 async def test_signed_form_stores_its_file_as_its_fields_say(s3: Gateway) -> None:

@@ -10,7 +10,7 @@ from botocore.credentials import Credentials
 
 from dwd.api.s3.core.access_lines import _quoted
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY
-from tests.unit.api.s3.test_access import Door, door, text
+from tests.support.s3.access import Door, door, text
 
 __all__ = ["door"]
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -27,8 +25,7 @@ from dwd.api.s3.core.uploads import (
     upload_checksum,
     uploads_document,
 )
-from dwd.base.errors import DwError
-from dwd.base.work import Work, finish
+from dwd.base.work import finish
 from dwd.objects.core.names import BUCKET_NAME, KEY, NEW_BUCKET_NAME, NEW_KEY
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.s3protocol.dates import basic, http_date, iso_date, parse_basic, parse_http_date
@@ -49,16 +46,7 @@ from dwd.objects.values import (
     UploadInfo,
     UploadPage,
 )
-
-
-def read(how: Callable[[bytes], Work[Any]], data: bytes) -> Any:
-    return finish(how(data))
-
-
-def code_of(call: Any, *arguments: Any) -> str:
-    with pytest.raises(DwError) as caught:
-        call(*arguments)
-    return caught.value.code
+from tests.support.s3.requests import code_of, read
 
 
 @pytest.mark.parametrize(

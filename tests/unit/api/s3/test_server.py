@@ -18,13 +18,13 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.base.validation.rates import Rate
 from dwd.net.http.http import DRAIN_BYTES_MAX, sender_of
 from dwd.net.http.proxies import Sender
-from dwd.objects.access.actions import Action
-from dwd.objects.values import BucketInfo, Caller, ObjectInfo
+from dwd.objects.values import ObjectInfo
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
 from tests.support.fakes.gateway import OTHER_ACCESS_KEY, OTHER_SECRET_KEY, Answer, Gateway, gateway
 from tests.support.fakes.memory_objects import MemoryObjects
 from tests.support.fakes.waiting import until
+from tests.support.s3.gated_service import Gated
 
 
 @pytest.fixture
@@ -36,28 +36,6 @@ async def running() -> AsyncIterator[Gateway]:
 
 def code(answer: Answer) -> str:
     return answer.body.split(b"<Code>")[1].split(b"</Code>")[0].decode()
-
-
-class Gated(MemoryObjects):
-    """Stops every look at a bucket until told to go on; can fail reads half-way."""
-
-    def __init__(self) -> None:
-        super().__init__(SystemClock())
-        self.gate = asyncio.Event()
-        self.waiting = 0
-
-    async def bucket(
-        self,
-        caller: Caller,
-        bucket: str,
-        *,
-        action: Action | None = Action.LIST_BUCKET,
-        key: str | None = None,
-        deadline: float,
-    ) -> BucketInfo:
-        self.waiting += 1
-        await self.gate.wait()
-        return await super().bucket(caller, bucket, action=action, key=key, deadline=deadline)
 
 
 async def test_every_answer_names_its_request_when_good_or_bad(running: Gateway) -> None:

@@ -18,7 +18,7 @@ from dwd.base.errors import DwError
 from dwd.node.config.settings import Settings
 from dwd.node.serving.gateway_options import gateway_options
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
-from tests.unit.api.s3.test_post_object import post
+from tests.support.s3.forms import post
 
 
 def client(config: Config | None = None, *, endpoint: str = "http://store:9") -> Any:

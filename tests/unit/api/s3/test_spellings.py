@@ -17,8 +17,8 @@ from dwd.api.s3.core.tagging import read_tags
 from dwd.api.s3.core.uploads import read_completion
 from dwd.api.s3.core.versions import read_versioning
 from dwd.base.work import Work
-from tests.unit.api.s3.test_forms import form
-from tests.unit.api.s3.test_reading_requests import code_of, read
+from tests.support.s3.forms import form
+from tests.support.s3.requests import code_of, read
 
 DELETE = "<Delete><Quiet>~true~</Quiet><Object><Key> ä </Key><VersionId>~null~</VersionId></Object></Delete>"
 """A tilde marks where white space means nothing."""

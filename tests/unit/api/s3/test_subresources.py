@@ -7,7 +7,7 @@ import pytest
 
 from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.routing import SUB_RESOURCES, route
-from tests.unit.api.s3.test_reading_requests import code_of
+from tests.support.s3.requests import code_of
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "DELETE"])

@@ -15,9 +15,9 @@ from dwd.blocks.devices.fragments import Fetched, Purpose
 from dwd.blocks.devices.volumes import index
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.runtime.os_files import OsFile, OsFiles
+from tests.support.blocks.network import fragment, one_device
 from tests.support.fakes.memory_blocks import MemoryCluster
 from tests.support.fakes.waiting import until
-from tests.unit.blocks.test_wire import fragment, one_device
 
 THERE = NodeId(2)
 

@@ -3,52 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from dwd.base.blocks import Owner
 from dwd.base.errors import AlreadyExists, Conflict, Corrupt, DwError, NoSpace, NotFound, StorageFailed, VersionRefused
-from dwd.base.ids import BlockId, ClusterId, LayoutEpoch, NodeId
+from dwd.base.ids import ClusterId, LayoutEpoch, NodeId
 from dwd.blocks.devices.device import READ_ERRORS_MAX, Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.fence import FENCE_FILE
-from dwd.blocks.devices.fragments import Purpose, PutFragment
+from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.devices.marker import format_device, read_marker
 from dwd.blocks.devices.volumes.compaction import compact, sparse_volume
-from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.os_files import OsFiles
+from tests.support.blocks.fragments import DATA, fragment, key, only_device
 from tests.support.fakes.memory_blocks import CLUSTER, MemoryCluster, SeededRng
-
-DATA = os.urandom(200_000)
-
-
-def key(number: int) -> FragmentKey:
-    return FragmentKey(BlockId(number.to_bytes(16)), number % 6)
-
-
-def fragment(device: Device, number: int, data: bytes = DATA, epoch: int = 1) -> PutFragment:
-    head = encode_head(
-        key=key(number),
-        profile=parse_profile("rs-4-2"),
-        block_length=4 * len(data),
-        block_crc32c=7,
-        length=len(data),
-        partition=0,
-        layout_epoch=LayoutEpoch(epoch),
-        owner=Owner(bucket="b", key="ключ"),
-        pages=page_checksums(data),
-    )
-    return PutFragment(
-        device=device.id, key=key(number), layout_epoch=LayoutEpoch(epoch), head=head, content=memoryview(data)
-    )
-
-
-async def only_device(cluster: MemoryCluster) -> Device:
-    return cluster.wire.services[NodeId(1)].devices()[0]
 
 
 async def reopened(cluster: MemoryCluster, device: Device) -> Device:

@@ -7,71 +7,24 @@ import contextlib
 import os
 import shutil
 import sqlite3
-from collections.abc import AsyncIterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NoSpace, NotFound, StorageFailed, Unavailable
-from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
 from dwd.blocks.devices.device import Device
-from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
-from dwd.blocks.devices.marker import MARKER, format_device, read_marker
+from dwd.blocks.devices.device_facts import DeviceState
+from dwd.blocks.devices.marker import MARKER, format_device
 from dwd.blocks.devices.volumes.compaction import compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
-from dwd.runtime.os_files import OsFiles
-from dwd.testing.faulty_files import FaultyFiles
-from tests.support.fakes.manual_clock import ManualClock
+from tests.support.blocks.faulty_device import rig
+from tests.support.blocks.fragments import fragment, key
 from tests.support.fakes.memory_blocks import CLUSTER, SeededRng
-from tests.unit.blocks.devices.test_device import fragment, key
 
 SMALL = os.urandom(70_000)
-
-
-@dataclass
-class Rig:
-    files: FaultyFiles
-    path: Path
-    clock: ManualClock
-    pool: ThreadPoolExecutor
-    failures: list[tuple[DeviceId, DwError]]
-
-    async def open(self, volume_bytes: int = MIB) -> Device:
-        device = Device(
-            files=self.files,
-            path=self.path,
-            marker=read_marker(self.files, self.path, CLUSTER),
-            pool=self.pool,
-            clock=self.clock,
-            on_failed=lambda device, error: self.failures.append((device, error)),
-            options=DeviceOptions(
-                volume_bytes=volume_bytes,
-                allocate_bytes=1 << 17,
-                reserve_share=0.0,
-                scratch=self.path.parent / "scratch",
-            ),
-        )
-        await device.open()
-        return device
-
-
-@asynccontextmanager
-async def rig(tmp_path: Path, volume_bytes: int = MIB) -> AsyncIterator[tuple[Rig, Device]]:
-    files = FaultyFiles(OsFiles())
-    format_device(files, tmp_path / "d", CLUSTER, SeededRng(1))
-    with ThreadPoolExecutor(2) as pool:
-        made = Rig(files, tmp_path / "d", ManualClock(), pool, [])
-        device = await made.open(volume_bytes)
-        try:
-            yield made, device
-        finally:
-            await device.close()
 
 
 async def put(device: Device, *numbers: int, data: bytes = SMALL) -> None:

@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import Busy, Conflict, Unavailable
 from dwd.base.ids import BlockId
 from dwd.base.units import MIB
-from tests.unit.blocks.devices.test_small_device import SmallDevice, key
+from tests.support.blocks.small_device import SmallDevice, key
 
 SECRET = os.urandom(1_000)
 

@@ -34,8 +34,8 @@ from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import BlockPageAnswer, FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.clock import SystemClock
+from tests.support.blocks.fragments import fragment, key, only_device
 from tests.support.fakes.memory_blocks import MemoryCluster
-from tests.unit.blocks.devices.test_device import fragment, key, only_device
 
 
 def flip(device: Device, number: int, inside: int) -> None:
@@ -193,7 +193,7 @@ class Rows:
 
 async def test_bad_fragments_are_named_by_their_rows_and_those_of_nobody_deleted(tmp_path: Path) -> None:
     async with MemoryCluster(tmp_path, nodes=3) as cluster:
-        from tests.unit.blocks.test_store import put  # noqa: PLC0415
+        from tests.support.blocks.fragments import put  # noqa: PLC0415
 
         block = await put(cluster, os.urandom(400_000))
         store = cluster.stores[NodeId(1)]

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.commands import DueBlocks, Moved, MoveVersions, Replace
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.versions import NEWEST
 from dwd.runtime.worker import Progress
-from tests.unit.blocks.healing.test_profile_job import SHARD, Bench, bench_of
+from tests.support.blocks.conversion import SHARD, Bench, bench_of
 
 CLASSES = {"storage_class.GLACIER": "rs-2-2"}
 

@@ -12,8 +12,8 @@ from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
 from dwd.runtime.clock import SystemClock
+from tests.support.blocks.healing import BIG, NODE, Heal
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
-from tests.unit.blocks.healing.test_context import BIG, NODE, Heal
 
 
 class LaterClock(SystemClock):

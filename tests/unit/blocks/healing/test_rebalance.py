@@ -20,9 +20,9 @@ from dwd.blocks.healing.repair_log import RepairFilter, RepairState
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
 from dwd.runtime.worker import Progress
+from tests.support.blocks.healing import BIG, NODE, Heal, LaterClock
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.memory_catalogue import CatalogueOwner
-from tests.unit.blocks.healing.test_context import BIG, NODE, Heal, LaterClock
 
 
 async def on(cluster: MemoryCluster, node: NodeId) -> int:
@@ -243,7 +243,7 @@ async def test_leftovers_of_writes_go_but_what_repair_wrote_there_stays(tmp_path
 
 
 def _owner() -> Any:
-    from tests.unit.blocks.healing.test_context import OWNER  # noqa: PLC0415 - one line of a helper
+    from tests.support.blocks.healing import OWNER  # noqa: PLC0415 - one line of a helper
 
     return OWNER
 

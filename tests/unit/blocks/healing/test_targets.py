@@ -34,11 +34,11 @@ from dwd.node.device_processes.rebuild_calls import RebuildOptions, RebuildReply
 from dwd.node.device_processes.rebuild_dispatcher import RebuildDispatcher
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
+from tests.support.blocks.healing import BIG, NODE, Heal
+from tests.support.blocks.network import Addresses, Everyone, credential_of
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_blocks import CLUSTER, MemoryCluster
 from tests.support.fakes.waiting import until
-from tests.unit.blocks.healing.test_context import BIG, NODE, Heal
-from tests.unit.blocks.test_wire import Addresses, Everyone, credential_of
 
 TARGET = NodeId(2)
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
-from functools import wraps
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
@@ -18,15 +17,11 @@ from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import JobPlan
 from tests.support.fakes.job_cluster import JobCluster
-from tests.support.fakes.virtual_time import run_mortally
 from tests.support.jobs.harness import Scenario, survive
+from tests.support.meta.virtual_time import virtually
 from tests.unit.cluster.sharding.moving import SHARD, LateGroups
 
 MOVE = {"shard": "1", "from": "n1", "to": "n4"}
-
-
-def virtually(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    return wraps(test)(lambda **arguments: run_mortally(test(**arguments)))  # type: ignore[arg-type]
 
 
 class Moving:

@@ -12,7 +12,7 @@ from dwd.base.releases import Release
 from dwd.features.upgrade.core.values import ROLLBACK, Phase
 from dwd.meta.core.control.rows import NodeRow
 from tests.support.fakes.upgrade_site import OLD, Site
-from tests.unit.features.upgrade.test_roll import is_at, virtually
+from tests.support.features.upgrades import is_at, virtually
 
 
 @virtually

@@ -3,67 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-import functools
-from collections.abc import Callable, Coroutine
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError, NotFound, SafetyRefused
+from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.policy import Goal
 from dwd.base.slo.objectives import Indicator, Objective
 from dwd.base.units import MIB
 from dwd.features.slo.core.burns import Burn
-from dwd.features.upgrade import node_upgrader, rollout
 from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
 from dwd.meta.core.absences import AbsenceKind, Notice, absences, announcement
-from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
+from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.slo_counters.commands import TallySum
 from tests.support.fakes.upgrade_site import FIRST, NEW, OLD, Flaws, Site
-from tests.support.fakes.virtual_time import run_mortally
+from tests.support.features.upgrades import (
+    failed,
+    impatient,  # noqa: F401 - a fixture
+    is_at,
+    refused,
+    resumed,
+    virtually,
+)
 
 BURNING = Burn(
     objective=Objective(name="availability", indicator=Indicator.AVAILABILITY, target=0.999),
     before=TallySum(total=1_000),
     since=TallySum(total=1_000, bad=100),
 )
-
-
-@pytest.fixture(autouse=True)
-def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Virtual minutes cost real time too."""
-    for module in (rollout, node_upgrader):
-        monkeypatch.setattr(module, "PATIENCE_SECONDS", 30.0)
-
-
-def virtually(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    @functools.wraps(test)
-    def run(**arguments: object) -> None:
-        run_mortally(test(**arguments))
-
-    return run
-
-
-def is_at(site: Site, release: str, phase: Phase) -> None:
-    assert (site.releases(), site.upgrade.phase, site.breaches, site.noticed()) == ({release}, phase, [], set())
-
-
-def failed(row: JobRow, code: str, text: str) -> None:
-    assert (row.state, row.error_code) == (JobState.FAILED, code), row.error
-    assert text in row.error
-
-
-async def refused(code: str, call: Coroutine[Any, Any, object]) -> DwError:
-    with pytest.raises(DwError) as raised:
-        await call
-    assert raised.value.code == code
-    return raised.value
-
-
-async def resumed(site: Site) -> JobRow:
-    return await site.cluster.over((await site.desk.resume(by="bob")).job)
 
 
 @virtually

@@ -24,14 +24,9 @@ from dwd.features.upgrade.post_upgrade import TRIES_MAX
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import NodeRow, Role
 from tests.support.fakes.upgrade_site import CATCH_UP_SECONDS, FIRST, NEW, OLD, START_SECONDS, Site
-from tests.unit.features.upgrade.test_roll import failed, impatient, is_at, refused, resumed, virtually
+from tests.support.features.upgrades import failed, finalized, impatient, is_at, refused, resumed, virtually
 
 __all__ = ["impatient"]
-
-
-async def finalized(site: Site, phase: Phase = Phase.FINALIZED) -> None:
-    await site.run(soak="0")
-    await site.store.change(1, lambda old: replace(old, phase=phase), fence=None)
 
 
 async def held_back(site: Site, kind: str, **arguments: str) -> JobId:

@@ -11,8 +11,7 @@ import pytest
 from dwd.base.errors import SafetyRefused
 from dwd.features.upgrade.api import servicer
 from tests.support.fakes.upgrade_site import OLD, Site
-from tests.unit.features.upgrade.test_roll import virtually
-from tests.unit.features.upgrade.test_roll_corners import finalized
+from tests.support.features.upgrades import finalized, virtually
 
 
 @virtually

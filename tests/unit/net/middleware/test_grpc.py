@@ -16,9 +16,9 @@ from dwd.net.pki.authority import create_authority
 from dwd.net.rpc.server import RpcServer
 from dwd.node.serving.token_listener import TokenAdmission
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc
+from tests.support.node.token_listener import Door
 from tests.unit.net.middleware.conftest import Watched
 from tests.unit.net.rpc.conftest import CLUSTER, SkewedClock, World
-from tests.unit.node.test_token_listener import Door
 
 
 @pytest.mark.parametrize("late", [False, True], ids=["unread", "read as with a certificate"])

@@ -20,7 +20,7 @@ from dwd.net.middleware.request import Effect
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.api.s3.test_post_object import post, signed
+from tests.support.s3.forms import post, signed
 from tests.unit.net.middleware.conftest import Watched
 
 

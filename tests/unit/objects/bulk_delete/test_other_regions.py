@@ -16,8 +16,8 @@ from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET
 from tests.support.fakes.solo_job import SoloJob
-from tests.unit.regions.conflicts.test_retention import delayed
-from tests.unit.regions.replication.test_rollback import in_two_regions, keys, put
+from tests.support.regions.conflicts import delayed
+from tests.support.regions.outdated_disks import in_two_regions, keys, put
 
 pytestmark = pytest.mark.slow
 

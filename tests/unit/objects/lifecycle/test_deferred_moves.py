@@ -28,7 +28,7 @@ from dwd.objects.core.headers import DEFAULT, encode_headers
 from dwd.objects.lifecycle.restores import RestoreWorker
 from tests.support.fakes.meta_group import Group, block
 from tests.support.fakes.meta_nodes import CLOCK, SHARD
-from tests.unit.meta.test_block_classes import classes, put_blocks
+from tests.support.meta.blocks import classes, put_blocks
 
 
 async def work(shard: Group) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -17,35 +17,22 @@ from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.shard.commands import DueBlocks
-from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, Tag, When, encode_rules
+from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
 from dwd.objects.lifecycle import scanner, worker
 from dwd.objects.lifecycle.scanner import version_facts
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.values import (
-    Caller,
     CompletedPart,
-    ListRequest,
     ObjectHeaders,
     PartInfo,
     VersionRequest,
 )
-from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import SHARD, soon
-from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.lifecycle import ADMIN, LaterClock, finish, keys, put, rule, with_bucket
 from tests.unit.features.compliance.classification.acting import hold, label
 from tests.unit.objects.bodies import BytesBody
-
-ADMIN = Caller(user="u", access_key="", admin=True)
-
-
-class LaterClock(SystemClock):
-    """The clock of the machine, some days later."""
-
-    days = 0.0
-
-    def unix_ms(self) -> int:
-        return super().unix_ms() + int(self.days * DAY_MS)
 
 
 class DyingClient:
@@ -112,34 +99,9 @@ async def node(tmp_path: Path) -> AsyncIterator[ObjectNode]:
         yield found
 
 
-@asynccontextmanager
-async def with_bucket(directory: Path) -> AsyncIterator[ObjectNode]:
-    async with object_node(directory) as found:
-        await found.service.create_bucket(ADMIN, "bkt", deadline=soon())
-        yield found
-
-
-async def put(node: ObjectNode, key: str, data: bytes = b"data", **said: Any) -> None:
-    await node.service.put(ADMIN, "bkt", key, BytesBody(data), headers=ObjectHeaders(**said), deadline=soon())
-
-
-async def rule(node: ObjectNode, *rules: Rule) -> None:
-    await node.service.set_document(ADMIN, "bkt", LIFECYCLE, encode_rules(Rules(rules=rules)), deadline=soon())
-
-
-async def keys(node: ObjectNode) -> list[str]:
-    page = await node.service.list(ADMIN, ListRequest(bucket="bkt"), deadline=soon())
-    return [one.key for one in page.objects]
-
-
 async def versions(node: ObjectNode) -> list[tuple[str, bool]]:
     page = await node.service.list_versions(ADMIN, VersionRequest(bucket="bkt"), deadline=soon())
     return [(one.object.key, one.marker) for one in page.versions]
-
-
-async def finish(found: LifecycleWorker) -> None:
-    while await found.work() is Progress.BUSY:
-        pass
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from dwd.objects.lifecycle.core.rule_text import describe_rule
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
 from tests.support.fakes.meta_nodes import soon
-from tests.unit.objects.lifecycle.test_lifecycle_worker import LaterClock, finish, keys, put, rule, with_bucket
+from tests.support.objects.lifecycle import LaterClock, finish, keys, put, rule, with_bucket
 
 
 async def test_preview_lists_what_the_next_pass_does_and_does_nothing(tmp_path: Path) -> None:

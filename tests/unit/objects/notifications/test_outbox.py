@@ -34,8 +34,7 @@ from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import SHARD, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.objects.bodies import BytesBody
-from tests.unit.objects.notifications.test_notify_worker import (
+from tests.support.objects.notifications import (
     ADMIN,
     RULE,
     AheadClock,
@@ -46,6 +45,7 @@ from tests.unit.objects.notifications.test_notify_worker import (
     set_rules,
     worker,
 )
+from tests.unit.objects.bodies import BytesBody
 
 ALL = replace(RULE, events=tuple(sorted(OFFERED)), prefix="")
 PUT, DELETE = "ObjectCreated:Put", "ObjectRemoved:Delete"

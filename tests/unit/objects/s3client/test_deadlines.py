@@ -22,7 +22,7 @@ from dwd.runtime.silence import limit_silence, watch_progress
 from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
 from tests.support.fakes.scripted_server import MODIFIED, NoChance, error, scripted
 from tests.support.fakes.virtual_time import run_virtually
-from tests.unit.objects.s3client.test_rude_servers import an_object
+from tests.support.s3.responses import an_object
 
 LONG = 1 << 30
 HEAD = f"HTTP/1.1 %d X\r\nContent-Length: %d\r\nETag: {md5(b'')}\r\nLast-Modified: {MODIFIED}\r\n\r\n".encode()

@@ -15,7 +15,7 @@ from tests.contract.remote_bucket_contract import Given, code_of, content, md5
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
 from tests.support.fakes.two_sides import TwoSides, put_in_parts
-from tests.unit.objects.s3client.test_rude_servers import an_object
+from tests.support.s3.responses import an_object
 
 STORED = Scripted(headers={"etag": md5(b"new")})
 ABSENT = error("NoSuchKey", status=404)

@@ -18,32 +18,11 @@ from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX
-from dwd.objects.values import CompletedPart
-from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5, pattern
-from tests.support.fakes.scripted_server import MODIFIED, SECRET, Scripted, error, scripted
+from tests.contract.remote_bucket_contract import Given, code_of, content, listed, md5
+from tests.support.fakes.scripted_server import SECRET, Scripted, error, scripted
+from tests.support.s3.responses import BODY, PARTS, a_page, an_object
 
-BODY = pattern(300_000)
-PARTS = (CompletedPart(number=1, etag=md5(b"1")),)
 SLOW_DOWN = error("SlowDown", status=503)
-
-
-def an_object(
-    body: bytes = BODY, *, etag: str = "", cut: int | None = None, status: int = 200, **headers: str
-) -> Scripted:
-    said = {"etag": f'"{etag or md5(body)}"', "last-modified": MODIFIED}
-    return Scripted(
-        status=status, body=body, headers=said | {n.replace("_", "-"): v for n, v in headers.items()}, cut=cut
-    )
-
-
-def a_page(*keys: str, more: str = "") -> Scripted:
-    rows = "".join(
-        f"<Contents><Key>{key}</Key><LastModified>2009-10-28T22:32:00Z</LastModified><Size>1</Size></Contents>"
-        for key in keys
-    )
-    truncated = f"<IsTruncated>{'true' if more else 'false'}</IsTruncated>"
-    token = f"<NextContinuationToken>{more}</NextContinuationToken>" if more not in {"", "-"} else ""
-    return Scripted(body=f"<ListBucketResult>{truncated}{token}{rows}</ListBucketResult>".encode())
 
 
 async def test_request_is_repeated_when_the_server_is_busy() -> None:

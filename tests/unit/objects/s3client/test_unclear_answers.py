@@ -24,7 +24,7 @@ from tests.contract.remote_bucket_contract import Given, code_of, listed
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
 from tests.support.fakes.two_sides import TwoSides, fill
-from tests.unit.objects.s3client.test_rude_servers import PARTS, a_page, an_object
+from tests.support.s3.responses import PARTS, a_page, an_object
 
 PAGE = Scripted(body=b"<html/>", headers={"content-type": "text/html", "etag": '"5f-7"', "last-modified": MODIFIED})
 UNCLEAR = (PAGE, replace(PAGE, status=404), Scripted(status=404), Scripted(status=416), error("Odd", status=200))

@@ -24,7 +24,7 @@ from tests.support.fakes.memory_objects import MemoryObjects
 from tests.support.fakes.solo_job import carry_out
 from tests.support.fakes.two_sides import fill, held, put_in_parts
 from tests.support.jobs.harness import Scenario, survive
-from tests.unit.objects.transfer.test_harm import at_once
+from tests.support.objects.faults import at_once
 
 SOURCE = {"in/": b"", "in/a": b"1", "in/d/b": b"2", "inner": b"3"}
 TARGET = {"out/a": b"9", "out/other": b"8"}

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine, Sequence
-from typing import Any
+from collections.abc import Sequence
 from weakref import WeakKeyDictionary
 
 import pytest
@@ -17,19 +16,11 @@ from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.two_sides import TwoSides, fill, held
 from tests.support.jobs.harness import Scenario, survive
+from tests.support.objects.faults import at_once
 
 ARGUMENTS = {"remote": "aws", "there": "src", "here": "dst"}
 OBJECTS = {f"k{number}": b"%d" % number for number in range(5)}
 _sides: WeakKeyDictionary[JobCluster, TwoSides] = WeakKeyDictionary()
-
-
-def at_once(work: Coroutine[Any, Any, Any]) -> Any:
-    """The result of what awaits nobody."""
-    try:
-        work.send(None)
-    except StopIteration as done:
-        return done.value
-    raise AssertionError("it waits")
 
 
 def sides_of(cluster: JobCluster) -> TwoSides:

@@ -15,8 +15,8 @@ from dwd.runtime.journal.recovery import Recovery
 from dwd.runtime.journal.scan import ScannedBatch
 from dwd.testing.files import MemoryFiles
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.raft.small_log import DIRECTORY, WRITES, build, paths_of, replay, without_doubt
 from tests.support.sampling import sample
-from tests.unit.raft.log.test_damage import DIRECTORY, WRITES, build, paths_of, replay, without_doubt
 
 SEGMENT_BYTES = 7 * 1024
 

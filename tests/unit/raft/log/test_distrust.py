@@ -8,7 +8,7 @@ from dwd.raft.ports import Doubt, LogWrite
 from dwd.testing.files import MemoryFiles
 from tests.property.raft.log.log_model import entry
 from tests.support.fakes.virtual_time import SeededRng
-from tests.unit.raft.log.test_damage import DIRECTORY, ONE, TWO, WRITES, build
+from tests.support.raft.small_log import DIRECTORY, ONE, TWO, WRITES, build
 
 
 async def opened(memory: MemoryFiles, *, distrusted: bool = False) -> RaftLog:

@@ -10,7 +10,6 @@ import pytest
 from dwd.base.errors import PermissionDenied
 from dwd.base.versions import Versioning
 from dwd.meta.core.control import commands as c
-from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.control.rows import Standing
@@ -18,14 +17,14 @@ from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt
 from dwd.regions.accounts import sender
 from dwd.regions.accounts.messages import OfferAccounts
 from tests.support.fakes.meta_nodes import soon
-from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation, later
+from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation
 from tests.support.fakes.waiting import until
-
-
-@pytest.fixture(autouse=True)
-def _quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sender, "RETRY_SECONDS", 0.05)
-    monkeypatch.setattr(sender.AccountSender, "idle_seconds", 0.05)
+from tests.support.regions.accounts import (
+    do,
+    document,
+    heal,
+    short_timeouts,  # noqa: F401 - a fixture
+)
 
 
 @pytest.fixture
@@ -38,24 +37,9 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         yield made
 
 
-async def do(site: Site, *commands: c.ControlCommand) -> None:
-    for command in commands:
-        await site.meta.control(command, deadline=soon())
-        await later()
-
-
-async def heal(world: World) -> None:
-    world.wires.heal()
-    await world.converge()
-
-
 def key_for(site: Site, user: str, key: str) -> c.CreateAccessKey:
     sealed = encrypt_secret(site.node.ring, AccessKey(id=key, secret=f"secret of {key}"))
     return c.CreateAccessKey(access_key=key, user=user, sealed_secret=sealed)
-
-
-def document(kind: str, text: bytes) -> SetBucketDocument:
-    return SetBucketDocument(bucket=BUCKET, kind=kind, document=text, fenced=False)
 
 
 def works(site: Site, key: str) -> bool:

@@ -18,9 +18,9 @@ from dwd.objects.values import Caller
 from dwd.pb.admin.v1 import regions_pb2 as pb
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters
-from tests.unit.regions.accounts.test_accounts import _quick, do, document, heal
+from tests.support.regions.accounts import do, document, heal, short_timeouts
 
-__all__ = ["_quick"]
+__all__ = ["short_timeouts"]
 ANN = Caller(user="ann", access_key="", admin=False)
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,13 +14,12 @@ from unittest.mock import patch
 import pytest
 
 from dwd.api.admin.rpc.lifecycle import quota_of
-from dwd.base.errors import PermissionDenied, Unavailable
+from dwd.base.errors import PermissionDenied
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, Strategy, encode_replication
 from dwd.base.versions import is_displaced
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.control.events.commands import Severity
-from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.conflict_commands import Keep
 from dwd.objects.bodies import GivenBody
@@ -36,7 +34,8 @@ from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET, USER
-from tests.unit.regions.replication.test_rollback import (
+from tests.support.regions.conflicts import delayed, in_three_regions, lose
+from tests.support.regions.outdated_disks import (
     SETTLE_SECONDS,
     caught_up,
     delete,
@@ -48,7 +47,6 @@ pytestmark = pytest.mark.slow
 
 LOST, WON = 100, 10
 """Writes are told apart by their sizes."""
-in_three_regions = partial(in_two_regions, third="ap")
 
 
 async def put(site: Site, size: int, key: str = "k") -> None:
@@ -79,33 +77,10 @@ async def clash_of_three(eu: Site, us: Site, net: Nemesis) -> None:
     await asyncio.sleep(4)
 
 
-async def lose(lost: Site, net: Nemesis, state: RegionState = RegionState.FENCED) -> None:
-    net.isolate(lost, lost)
-    charter = (await lost.parts.paxos.federation(deadline=lost.soon())).charter
-    regions = tuple(replace(one.region, state=state) if one is lost else one.region for one in net.sites)
-    fenced = encode_charter(replace(charter, revision=charter.revision + 1, regions=regions))
-    for site in net.sites:
-        if site is not lost:
-            await site.parts.paxos.learn(fenced, deadline=site.soon())
-
-
 async def settled(*sites: Site) -> None:
     await asyncio.sleep(6)
     assert not list(convergence(sites))
     assert not any(site.rows("SELECT 1 FROM debts") for site in sites)
-
-
-@contextmanager
-def delayed(which: Callable[[Offered], bool] = lambda one: one.content is not None) -> Iterator[None]:
-    take = Receiver._receive_change
-
-    async def late(self: Receiver, sender: Region, row: BucketRow, one: Offered, *rest: Any) -> Acknowledgement:
-        if which(one):
-            raise Unavailable("test.delayed", "it is still under way")
-        return await take(self, sender, row, one, *rest)
-
-    with patch.object(Receiver, "_receive_change", late):
-        yield
 
 
 @contextmanager

@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.base.failovers import FailoverKind, Outcome, Partition
-from dwd.base.regions import FederationConfig, Region, RegionState
+from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota, SetSetting
@@ -26,18 +26,16 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.failover import auto_failover, isolation, planned, region_prober, removal, waivers
 from dwd.regions.failover.auto_failover import AutoFailover
-from dwd.regions.failover.kinds import failover_kinds
 from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.replication import dead_letters, lag_watch, sender
-from dwd.regions.replication.messages import Offer
 from dwd.regions.settings import WHEN_CUT_OFF
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.support.fakes.solo_job import SoloJob
 from tests.support.fakes.waiting import until
-from tests.unit.regions.replication.test_levels import configure
+from tests.support.regions.failover import Run, charter, hold_objects, own
+from tests.support.regions.replication import configure
 
 
 @pytest.fixture(autouse=True)
@@ -64,42 +62,6 @@ async def three(tmp_path: Path) -> AsyncIterator[World]:
         yield made
 
 
-class Run:
-    """A job that is taken step by step. Each step is done twice, as after a change of its runner."""
-
-    def __init__(self, site: Site, kind: str, **arguments: str) -> None:
-        self.kind = next(one for one in failover_kinds(site.parts.failover) if one.name == f"region.{kind}")
-        self._id: Any = charter(site).revision
-        self._arguments = arguments
-
-    async def plan(self, *, force: bool = False) -> Run:
-        self.job = SoloJob(await self.kind.plan(self._arguments, force=force), self._arguments)
-        self.job.id = self._id
-        return self
-
-    async def steps(self, *names: str) -> None:
-        for name in names:
-            self.job.step = self.job.plan.steps.index(name)
-            await self.kind.run(self.job)
-            await self.kind.run(self.job)
-
-    async def whole(self, *, force: bool = False) -> str:
-        await self.plan(force=force)
-        await self.steps(*self.job.plan.steps)
-        await self.kind.verify(self.job)
-        return self.job.result
-
-
-def charter(site: Site) -> FederationConfig:
-    known = site.meta.view.federation()
-    assert known is not None
-    return known.charter
-
-
-def own(site: Site) -> Region:
-    return charter(site).numbered(site.region.number)
-
-
 async def opens(site: Site) -> None:
     await until(lambda: own(site).takes_writes and site.rows("SELECT refusal FROM write_gate") == [("",)])
 
@@ -109,15 +71,6 @@ async def sees(world: World, site: Site, kind: Partition) -> None:
         return (await site.parts.failover.matrix()).partition() is kind
 
     await world.eventually(seen, kind)
-
-
-def hold_objects(world: World, *sources: str) -> None:
-    def meddle(source: str, _target: str, request: Any) -> Any:
-        if isinstance(request, Offer) and source in sources:
-            raise Unavailable("test.held", "held back")
-        return request
-
-    world.wires.meddle = meddle
 
 
 async def test_no_write_commits_behind_the_proof_when_a_node_has_not_heard(

@@ -20,11 +20,11 @@ from dwd.regions.membership.core.config_changes import with_region
 from dwd.regions.replication import anti_entropy, sender
 from dwd.regions.replication.anti_entropy import AntiEntropy, SyncCheck
 from dwd.regions.replication.seeded import SeedWatch
+from tests.support.cli.regions import backup, rest
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, World, federation, later
 from tests.support.fakes.waiting import until
-from tests.unit.dwctl.test_geo import backup, rest
-from tests.unit.regions.failover.test_failover_jobs import Run, charter, hold_objects, own
+from tests.support.regions.failover import Run, charter, hold_objects, own
 
 
 @pytest.fixture

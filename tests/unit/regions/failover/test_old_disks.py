@@ -25,8 +25,8 @@ from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET, USER
 from tests.support.fakes.solo_job import SoloJob, carry_out
-from tests.unit.regions.conflicts.test_retention import in_three_regions, lose
-from tests.unit.regions.replication.test_rollback import SETTLE_SECONDS, caught_up, in_two_regions, keys, put
+from tests.support.regions.conflicts import in_three_regions, lose
+from tests.support.regions.outdated_disks import SETTLE_SECONDS, caught_up, in_two_regions, keys, put
 
 pytestmark = pytest.mark.slow
 

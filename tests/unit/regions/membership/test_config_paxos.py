@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -15,7 +15,8 @@ from dwd.base.regions import FederationConfig, Invitation, RegionState
 from dwd.regions.membership.core.config_changes import admit, invite, with_region
 from dwd.regions.membership.messages import Ballot, Greeting
 from tests.support.fakes.meta_nodes import soon
-from tests.support.fakes.regions import Site, World, clusters
+from tests.support.fakes.regions import World, clusters
+from tests.support.regions.failover import change, label
 
 
 @pytest.fixture
@@ -25,22 +26,8 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         yield made
 
 
-def label(text: str) -> Callable[[FederationConfig], FederationConfig]:
-    def amend(charter: FederationConfig) -> FederationConfig:
-        eu = charter.named("eu")
-        return with_region(charter, replace(eu, labels=tuple(sorted({*eu.labels, text}))))
-
-    return amend
-
-
 def remove_us(charter: FederationConfig) -> FederationConfig:
     return with_region(charter, replace(charter.numbered(2), state=RegionState.REMOVED))
-
-
-async def change(
-    site: Site, amend: Callable[[FederationConfig], FederationConfig], without: int = 0
-) -> FederationConfig:
-    return await site.parts.paxos.change(amend, without=without, deadline=soon())
 
 
 async def test_no_change_is_lost_when_all_regions_propose_at_once(world: World) -> None:

@@ -20,8 +20,7 @@ from dwd.regions.membership.core.config_changes import invite, with_region
 from dwd.regions.membership.messages import Ballot, Greeting
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import World, clusters
-from tests.unit.regions.failover.test_failover_jobs import charter
-from tests.unit.regions.membership.test_config_paxos import change, label
+from tests.support.regions.failover import change, charter, label
 
 
 @pytest.fixture

@@ -18,8 +18,7 @@ from dwd.regions.replication.messages import Offer
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.fakes.solo_job import SoloJob
-from tests.unit.regions.replication.test_levels import configure
-from tests.unit.regions.replication.test_moving_buckets import move
+from tests.support.regions.replication import configure, move
 
 ROWS = " UNION ALL ".join(f"SELECT 1 FROM {one}" for one in ("objects", "versions", "displaced", "entries", "leaves"))
 

@@ -14,7 +14,7 @@ from dwd.objects import quotas
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import USER, federation
 from tests.support.fakes.waiting import PATIENCE_SECONDS
-from tests.unit.regions.replication.test_levels import configure, doors, refused
+from tests.support.regions.replication import configure, doors, refused
 
 
 async def test_each_object_of_a_user_counts_once_wherever_it_lies(

@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import math
 import os
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 
-from dwd.api.admin.rpc import bucket_regions
 from dwd.api.rest.core.problems import problem_of
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
@@ -23,68 +17,32 @@ from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota
 from dwd.meta.core.shard.replication import read
 from dwd.meta.core.shard.replication.rows import Slot
-from dwd.objects.authentication import Credential
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import CompletedPart, ObjectHeaders
-from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
-from dwd.regions.replication import levels, quorum, send_queues
+from dwd.regions.replication import levels, quorum
 from dwd.regions.replication.lag_watch import LagWatch
 from dwd.regions.replication.messages import Offer
-from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
-from tests.support.fakes.memory_credentials import MemoryCredentials
 from tests.support.fakes.meta_nodes import soon
-from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation
+from tests.support.fakes.regions import BUCKET, USER, World, clusters, federation
 from tests.support.fakes.waiting import until
+from tests.support.regions.replication import (
+    QUORUM,
+    STATUS,
+    configure,
+    doors,
+    refused,
+    rule,
+    three,
+    without,
+)
 
-QUORUM = {"x-dwd-consistency": "quorum"}
-STATUS = "x-amz-replication-status"
-
-
-@asynccontextmanager
-async def doors(world: World) -> AsyncIterator[list[Gateway]]:
-    keys = MemoryCredentials(Credential(caller=replace(USER, access_key=ACCESS_KEY), secret=SECRET_KEY))
-    async with AsyncExitStack() as stack:
-        yield [await stack.enter_async_context(gateway(objects=site.objects, keys=keys)) for site in world.sites]
-
-
-async def configure(site: Site, *, freshness_seconds: float = 0, **wish: Any) -> pb.BucketRegionsInfo:
-    context: Any = SimpleNamespace(objects=site.objects, regions=site.parts, deadline=soon)
-    request = pb.SetBucketRegionsRequest(bucket=BUCKET, **wish)
-    with patch.object(bucket_regions, "FRESHNESS_SECONDS", freshness_seconds):
-        return await bucket_regions.BucketRegionsServicer(context).SetBucketRegions(request, context)
+__all__ = ["three"]  # a fixture
 
 
 @pytest.fixture
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     async with federation(tmp_path, "eu", "us") as made:
         yield made
-
-
-@pytest.fixture
-async def three(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    """No feed runs: objects travel by quorums alone."""
-
-    async def never(*_: object, **__: object) -> None:
-        await asyncio.Event().wait()
-
-    monkeypatch.setattr(send_queues, "send_feed", never)
-    async with federation(tmp_path, "eu", "us", "ap") as made:
-        yield made
-
-
-def without(world: World, name: str) -> None:
-    world.wires.heal()
-    world.wires.cut(name, "eu", "us", "ap")
-
-
-def refused(answer: Answer, status: int, *words: str) -> None:
-    assert answer.status == status, answer.body
-    assert all(word in answer.body.decode() for word in words), answer.body
-
-
-def rule(arn: str, more: str = "") -> bytes:
-    inside = f"<Status>Enabled</Status>{more}<Destination><Bucket>arn:aws:s3:{arn}</Bucket></Destination>"
-    return f"<ReplicationConfiguration><Role/><Rule>{inside}</Rule></ReplicationConfiguration>".encode()
 
 
 async def test_each_majority_sees_what_another_wrote_or_read(three: World) -> None:

@@ -8,23 +8,14 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import SafetyRefused, Unavailable
-from dwd.base.replication import REPLICATION, Rule
+from dwd.base.replication import Rule
 from dwd.base.units import DAY_MS
 from dwd.objects import replication
 from dwd.regions.replication.anti_entropy import Bookmark
 from tests.support.fakes.meta_nodes import CLOCK, soon
-from tests.support.fakes.regions import BUCKET, USER, World, clusters, federation, later
+from tests.support.fakes.regions import BUCKET, USER, clusters, federation, later
 from tests.support.fakes.waiting import until
-from tests.unit.regions.replication.test_levels import configure
-from tests.unit.regions.replication.test_read_through import held_back
-
-
-async def move(world: World, *names: str) -> None:
-    """Returns once all regions go by the new holders, whatever the feeds have sent."""
-    await configure(world.sites[0], regions=names)
-    await until(lambda: len({site.meta.view.documents(BUCKET).get(REPLICATION) for site in world.sites}) == 1)
-    for site in world.sites:
-        await world.eventually(site.shares_all)
+from tests.support.regions.replication import configure, held_back, move
 
 
 @pytest.mark.slow

@@ -19,7 +19,7 @@ from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, clusters, federation, later
 from tests.support.fakes.waiting import PATIENCE_SECONDS, until
-from tests.unit.regions.replication.test_levels import configure, doors, refused
+from tests.support.regions.replication import configure, doors, refused
 
 
 def miss_deletions(_from: str, _to: str, request: object) -> object:

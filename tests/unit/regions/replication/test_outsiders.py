@@ -22,7 +22,7 @@ from dwd.regions.replication.tree import SendAgain, TellLeaves, TellSightings
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
-from tests.unit.objects.lifecycle.test_lifecycle_worker import LaterClock
+from tests.support.objects.lifecycle import LaterClock
 
 SLOT = Slot(key="k", name=NULL_VERSION)
 

@@ -18,7 +18,7 @@ from dwd.base.versions import Versioning
 from dwd.blocks.pins.registry import Pin
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.regions.replication import payload_codec, read_through_client, read_through_pins, send_queues
+from dwd.regions.replication import payload_codec, read_through_client, read_through_pins
 from dwd.regions.replication.read_through_server import LendBlock
 from dwd.regions.replication.seeded import SeedWatch
 from tests.support.fakes import short_blocks
@@ -27,19 +27,7 @@ from tests.support.fakes.in_flight import InFlight
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, clusters, federation
 from tests.support.fakes.waiting import until
-from tests.unit.regions.replication.test_levels import configure, doors, refused
-
-
-def held_back(monkeypatch: pytest.MonkeyPatch, lane: str) -> asyncio.Event:
-    """Has the turns of a lane wait until the event is set."""
-    real, free = getattr(send_queues, lane), asyncio.Event()
-
-    async def turn(*arguments: Any, **more: Any) -> Any:
-        await free.wait()
-        return await real(*arguments, **more)
-
-    monkeypatch.setattr(send_queues, lane, turn)
-    return free
+from tests.support.regions.replication import configure, doors, held_back, refused
 
 
 async def test_what_has_not_come_is_read_and_deleted_and_sent_first(

@@ -15,7 +15,7 @@ from dwd.base.regions import RegionState
 from dwd.regions.membership.core.config_changes import with_region
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import federation
-from tests.unit.regions.replication.test_levels import configure, doors, refused
+from tests.support.regions.replication import configure, doors, refused
 
 
 async def test_clients_are_sent_on_when_a_region_is_closed_or_lacks_the_bucket(tmp_path: Path) -> None:

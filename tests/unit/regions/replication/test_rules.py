@@ -15,7 +15,7 @@ from dwd.regions.replication.lag import backlogs
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, federation
 from tests.support.fakes.waiting import until
-from tests.unit.regions.replication.test_levels import QUORUM, STATUS, configure, doors, refused, rule
+from tests.support.regions.replication import QUORUM, STATUS, configure, doors, refused, rule
 
 TAG = "<Tag><Key>far</Key><Value>yes</Value></Tag>"
 FILTER = f"<Filter><And><Prefix>a/</Prefix>{TAG}</And></Filter>"

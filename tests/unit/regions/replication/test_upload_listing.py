@@ -8,7 +8,7 @@ from dwd.objects.values import ObjectHeaders
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET, USER
-from tests.unit.regions.replication.test_rollback import in_two_regions
+from tests.support.regions.outdated_disks import in_two_regions
 
 
 async def begin(site: Site, *keys: str) -> None:

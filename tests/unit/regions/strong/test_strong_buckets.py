@@ -4,10 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator
-from dataclasses import replace
-from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -15,52 +11,30 @@ from dwd.api.admin.rpc import bucket_regions
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, PermissionDenied, SafetyRefused, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.regions import RegionState
-from dwd.base.strong_buckets import PactState
 from dwd.base.versions import Versioning
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.strong.commands import CastVote
-from dwd.regions.membership.core.config_changes import with_region
 from dwd.regions.replication.messages import Offer
 from dwd.regions.strong import reconciler
 from dwd.regions.strong.messages import AskToVote
 from tests.support.fakes.meta_nodes import soon
-from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.regions import BUCKET, USER, World
 from tests.support.fakes.waiting import until
-from tests.unit.regions.replication.test_levels import configure, doors, refused, without
+from tests.support.regions.replication import configure, doors, refused, without
+from tests.support.regions.strong import (
+    declare,
+    lose,
+    make_strong,
+    world,
+)
+
+__all__ = ["world"]  # a fixture
 
 LOCAL, NEW = {"x-dwd-consistency": "local"}, {"if-none-match": "*"}
 EXPIRY = (
     b"<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>"
     b"</LifecycleConfiguration>"
 )
-
-
-@pytest.fixture
-async def world(tmp_path: Path) -> AsyncIterator[World]:
-    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as made:
-        yield made
-
-
-async def make_strong(world: World) -> None:
-    await configure(world.sites[0], consistency="strong", survive_region=True)
-    await until(
-        lambda: all(
-            (pact := site.meta.view.pact(BUCKET)) and pact.state is PactState.ACTIVE for site in world.sites[:2]
-        )
-    )
-
-
-async def declare(site: Site, name: str, state: RegionState) -> None:
-    await site.parts.paxos.change(lambda was: with_region(was, replace(was.named(name), state=state)), deadline=soon())
-
-
-def lose(world: World, kind: type) -> None:
-    def meddle(_source: str, _target: str, request: Any) -> Any:
-        if isinstance(request, kind):
-            raise Unavailable("federation.unreachable", "lost")
-        return request
-
-    world.wires.meddle = meddle
 
 
 @pytest.mark.slow

@@ -28,9 +28,9 @@ from dwd.regions.strong.messages import AskToEnact, AskToVote, AskVote, VoterRep
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, World, federation
 from tests.support.fakes.waiting import until
-from tests.unit.regions.failover.test_failover_jobs import Run
-from tests.unit.regions.replication.test_levels import configure, doors, refused, three, without
-from tests.unit.regions.strong.test_strong_buckets import declare, lose, make_strong
+from tests.support.regions.failover import Run
+from tests.support.regions.replication import configure, doors, refused, three, without
+from tests.support.regions.strong import declare, lose, make_strong
 
 __all__ = ["three"]
 

@@ -15,8 +15,8 @@ from dwd.regions.strong.core.decrees import is_chosen
 from dwd.regions.strong.messages import AskMemory, AskVote
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, Site, World, federation
-from tests.unit.regions.replication.test_levels import configure, doors, refused, without
-from tests.unit.regions.strong.test_strong_buckets import make_strong, world
+from tests.support.regions.replication import configure, doors, refused, without
+from tests.support.regions.strong import make_strong, world
 
 __all__ = ["world"]
 

@@ -21,22 +21,18 @@ from tests.sim.regions.decisions import open_cases
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET, USER
-from tests.unit.regions.replication.test_rollback import (
+from tests.support.regions.outdated_disks import (
     SETTLE_SECONDS,
     caught_up,
     delete,
     forget_deletions,
     in_two_regions,
     keys,
+    make_strong,
     put,
 )
 
 pytestmark = pytest.mark.slow
-
-
-async def make_strong(site: Site, settings: Replication | None = None) -> None:
-    await site.parts.strong.turn_on(BUCKET, settings or Replication(), deadline=site.soon())
-    assert not await site.parts.strong.finish(BUCKET, patience_seconds=10, deadline=site.soon())
 
 
 def sizes(site: Site, table: str) -> dict[str, int]:

@@ -17,8 +17,7 @@ from dwd.regions.strong.unused_votes import UnusedVotes
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET, USER
-from tests.unit.regions.replication.test_rollback import delete, in_two_regions, put
-from tests.unit.regions.strong.test_strong_old_disks import make_strong
+from tests.support.regions.outdated_disks import delete, in_two_regions, make_strong, put
 
 
 @in_two_regions

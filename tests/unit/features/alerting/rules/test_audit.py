@@ -15,7 +15,7 @@ from dwd.runtime.os_files import OsFiles
 from tests.support.fakes.alert_bench import Bench
 from tests.support.fakes.audit_nodes import act, audit_nodes
 from tests.support.fakes.proofs import proves
-from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
+from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
 
 
 @proves("AuditTrailBehind", "AuditGap", "AuditChainBroken")

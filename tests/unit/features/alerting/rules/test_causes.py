@@ -6,8 +6,7 @@ The rules are as shipped: their waits pass on a manual clock. All others are in 
 from __future__ import annotations
 
 import threading
-from collections.abc import AsyncIterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -57,6 +56,7 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
+from tests.support.blocks.faulty_device import rig
 from tests.support.fakes import sql_service
 from tests.support.fakes.advisory_sources import osv
 from tests.support.fakes.alert_bench import Bench
@@ -67,22 +67,15 @@ from tests.support.fakes.object_node import object_node
 from tests.support.fakes.proofs import proves
 from tests.support.fakes.raft_cluster import GROUP, TestCluster
 from tests.support.fakes.waiting import until
-from tests.unit.blocks.devices.test_device_faults import rig
+from tests.support.features.alerts import alerts
+from tests.support.features.compliance import BROKEN, Told
+from tests.support.features.drills import Stage, stage  # noqa: F401 - a fixture
+from tests.support.node.certificates import World, world  # noqa: F401 - a fixture
 from tests.unit.features.backup.maintenance.conftest import Keep, keep  # noqa: F401 - a fixture
 from tests.unit.features.compliance.enforcement.conftest import Clinic, clinic, spec  # noqa: F401 - a fixture
-from tests.unit.features.compliance.enforcement.test_assessor import BROKEN, Told
-from tests.unit.features.drills.test_job import Stage, stage  # noqa: F401 - a fixture
 from tests.unit.features.vulnerabilities.rig import Rig
-from tests.unit.node.test_renewal import World, world  # noqa: F401 - a fixture
 
-
-@pytest.fixture
-async def alerts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bench]:
-    """Name it before the fixtures whose parts feed gauges."""
-    bench = Bench(tmp_path, monkeypatch)
-    with closing(bench.archive):
-        await bench.local.begin()
-        yield bench
+__all__ = ["alerts"]  # a fixture
 
 
 @proves("VersionMix")

@@ -27,7 +27,7 @@ from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.proofs import proves
 from tests.support.fakes.waiting import until
-from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
+from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
 
 
 @pytest.mark.parametrize(

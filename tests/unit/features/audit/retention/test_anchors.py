@@ -34,7 +34,7 @@ from tests.support.fakes.proofs import proves
 from tests.support.fakes.regions import clusters
 from tests.support.fakes.scripted_server import Scripted, scripted
 from tests.support.fakes.timestamp_authority import Authority, timestamp_authority
-from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
+from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
 
 
 @pytest.fixture

@@ -24,9 +24,9 @@ from dwd.base.formats.audit.verifier import CLOSING_PREFIX, Broken, Fault, Verif
 from dwd.features.audit.retention.proofs import prove
 from tests.support.fakes.audit_retention_node import act, exported, hot_history
 from tests.support.fakes.memory_audit_log import MemoryAuditLog, tree_root
+from tests.support.features.evidence import GOLDEN
 
 ODD = 'k\u00e4se "\\\n\U0001f600'
-GOLDEN = Path(__file__).parent / "testdata"
 
 
 class Sample:

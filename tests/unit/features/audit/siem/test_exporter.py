@@ -32,7 +32,7 @@ from tests.support.fakes.object_node import object_node
 from tests.support.fakes.proofs import proves
 from tests.support.fakes.sinks import Elastic, Splunk
 from tests.support.fakes.waiting import until
-from tests.unit.features.alerting.rules.test_causes import alerts  # noqa: F401 - a fixture
+from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
 
 
 @dataclass

@@ -21,8 +21,8 @@ from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import USER
 from tests.support.fakes.waiting import until
+from tests.support.features import restore_among_splits
 from tests.unit.features.backup.maintenance.conftest import BUCKET, Keep
-from tests.unit.features.backup.restore import test_among_splits
 
 Reshard = Callable[[], Awaitable[None]]
 
@@ -31,8 +31,8 @@ Reshard = Callable[[], Awaitable[None]]
 def reshard(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> Reshard:
     """Splits the only shard within the bucket, or merges the two."""
     site: Any = SimpleNamespace(node=keep.node, meta=keep.parts.meta)
-    monkeypatch.setattr(test_among_splits, "CUT", f"{BUCKET}\0m".encode())
-    return lambda: test_among_splits.reshard(site, *site.meta.shards())
+    monkeypatch.setattr("tests.support.features.restore_among_splits.CUT", f"{BUCKET}\0m".encode())
+    return lambda: restore_among_splits.reshard(site, *site.meta.shards())
 
 
 async def change(keep: Keep) -> None:
@@ -101,7 +101,7 @@ async def test_hold_leaves_a_child_without_keys_of_its_bucket_once_all_is_shippe
         return [len((await meta.read_group(one, GetHolds(), deadline=soon())).holds) for one in meta.shards()]
 
     meta, keep.policy = keep.parts.meta, Policy(repo="r", scope=Scope(bucket=BUCKET), continuous=True, urgent=True)
-    monkeypatch.setattr(test_among_splits, "CUT", b"zebras\0")
+    monkeypatch.setattr("tests.support.features.restore_among_splits.CUT", b"zebras\0")
     await policies(keep.parts).put("p", keep.policy)
     await keep.node.node.service.create_bucket(USER, "zebras", deadline=soon())
     await keep.back_up()

@@ -15,8 +15,8 @@ from dwd.objects.s3client.core.refusals import refusal
 from dwd.objects.s3client.core.requests import Signer
 from dwd.objects.s3client.executor import RequestExecutor
 from tests.contract.remote_bucket_contract import code_of
-from tests.contract.test_targets import on_s3
 from tests.support.fakes.gateway import gateway
+from tests.support.features.backup import on_s3
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, PermissionDenied, SafetyRefused
+from dwd.base.errors import PermissionDenied, SafetyRefused
 from dwd.base.formats.classification import (
     CLASSIFICATION,
     Classification,
@@ -35,17 +35,8 @@ from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
 from tests.support.fakes.regions import later
 from tests.support.fakes.restore_site import OWNER, Site
+from tests.support.features.backup import BLOCK, SEALED, failed_restore, keep_versions, upload
 from tests.support.jobs.on_real_node import kill_at_each_change
-from tests.unit.features.backup.restore.test_restoring import BLOCK, SEALED, keep_versions, upload
-
-
-async def failed_restore(site: Site, **arguments: str) -> JobId:
-    """Returns a job that has placed everything, and then failed."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(RestoreVerifier, "prove", AsyncMock(side_effect=Conflict("test.ended", "the job ends here")))
-        job = await site.start(**arguments)
-        assert (await site.node.ended(job)).error_code == "test.ended"
-    return job
 
 
 async def is_watched(site: Site, job: JobId) -> bool:

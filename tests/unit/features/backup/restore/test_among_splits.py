@@ -2,32 +2,26 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import Any
 
 import pytest
 
 from dwd.base.errors import Conflict
-from dwd.base.ids import GroupId, JobId
 from dwd.blocks.healing.verify_job import VerifyKind
 from dwd.cluster.sharding.merge import MergeKind
-from dwd.cluster.sharding.resharder import Resharder
 from dwd.cluster.sharding.resharding import Steps
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.commands import BeginResharding
-from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
-from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
+from tests.support.fakes.meta_nodes import CLOCK, SHARD
 from tests.support.fakes.restore_site import Site
-from tests.support.fakes.waiting import PATIENCE_SECONDS
-from tests.unit.features.backup.restore.test_again import failed_restore
+from tests.support.features.backup import failed_restore
+from tests.support.features.restore_among_splits import reshard
 
 BODIES = {key: key.encode() * 40_000 for key in "abyz"}
-CUT = b"photos\0m"
 
 
 @pytest.fixture(autouse=True)
@@ -35,23 +29,6 @@ async def filled(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.0)
     for key, body in BODIES.items():
         await site.put(key, body)
-
-
-async def reshard(site: Site, *parents: GroupId) -> None:
-    """Splits one shard at CUT, or merges two, and trims the children."""
-    node, meta = site.node.node.groups, site.meta
-    begin = BeginResharding(job=JobId(1 << 40), parents=parents, cut=CUT, voters=(node.id,))
-    begun = await meta.control(begin, deadline=soon())
-    await meta.shard(parents[0], CloseShard(resharding=begun.count), deadline=soon())
-    resharder = Resharder(node=node.id, host=node.host, databases=node.databases, meta=meta, clock=CLOCK)
-    async with asyncio.timeout(PATIENCE_SECONDS):
-        while meta.view.topology().shard_map.reshardings:
-            await meta.freshness.ensure()
-            await resharder.work()
-            await asyncio.sleep(0.01)
-    for group in meta.shards():
-        while (await meta.shard(group, TrimShard(limit=100), deadline=soon())).more:
-            continue
 
 
 def reshard_before(patch: pytest.MonkeyPatch, owner: type[Any], method: str, site: Site) -> None:

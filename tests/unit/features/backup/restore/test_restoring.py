@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,7 +14,7 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyR
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.base.units import MIB, format_bytes
-from dwd.base.versions import NULL_VERSION, Lock, Versioning, displaced_name
+from dwd.base.versions import NULL_VERSION, displaced_name
 from dwd.features.backup.control import save_control
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.restore.core.items import Chooser
@@ -28,37 +27,17 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
-from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT
 from dwd.objects.core.lifecycle_rules import Rules, encode_rules
-from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, Precondition
 from tests.support.fakes import short_blocks
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.restore_site import OWNER, Site
+from tests.support.features.backup import BLOCK, HELD, LARGE, SEALED, keep_versions, upload
 
-BLOCK, LARGE = os.urandom(40_000), os.urandom(5 * MIB)
-SEALED = Encryption(mode=EncryptionMode.CLUSTER)
 CUSTOMERS = Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=b"c" * 32)
-HELD = replace(DEFAULT, tags={"a": "b"}, lock=Lock(hold=True))
-
-
-async def keep_versions(site: Site) -> None:
-    await site.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
-    await site.objects.set_document(OWNER, "photos", "object-lock", encode_rule(LockRule()), deadline=soon())
-
-
-async def upload(site: Site, key: str, *bodies: bytes) -> None:
-    where, parts = (OWNER, "photos", key), []
-    made = await site.objects.create_upload(
-        *where, headers=DEFAULT, checksum_kind=None, encryption=SEALED, deadline=soon()
-    )
-    for number, body in enumerate(bodies, 1):
-        part = await site.objects.put_part(*where, made.upload_id, number, GivenBody(body), deadline=soon())
-        parts.append(CompletedPart(number=number, etag=part.etag))
-    await site.objects.complete_upload(*where, made.upload_id, tuple(parts), deadline=soon())
 
 
 def files(folder: Path) -> dict[Path, int]:

@@ -41,7 +41,7 @@ from dwd.objects.core.headers import DEFAULT
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.restore_site import OWNER, Site
-from tests.unit.features.backup.restore.test_restoring import BLOCK, HELD, keep_versions
+from tests.support.features.backup import BLOCK, HELD, keep_versions
 
 
 @pytest.fixture(autouse=True)

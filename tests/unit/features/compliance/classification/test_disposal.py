@@ -31,6 +31,8 @@ from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_group import CLUSTER
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.features.compliance import DISK
+from tests.support.objects.shared_blocks import body, read, together
 from tests.unit.features.compliance.classification.acting import (
     ADMIN,
     OWNER,
@@ -43,10 +45,8 @@ from tests.unit.features.compliance.classification.acting import (
     retain,
     start_restore,
 )
-from tests.unit.objects.test_bundles import body, read, together
 
 LARGE = bytes(40_000)
-DISK = DeviceId(7)
 
 
 @dataclass

@@ -32,9 +32,9 @@ from dwd.meta.jobs.kinds import JobKind
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_group import CLUSTER
+from tests.support.features.compliance import DISK
 from tests.support.jobs.harness import Scenario, survive
-from tests.unit.features.compliance.classification.test_disposal import DISK
-from tests.unit.objects.bulk_delete.test_harm import NOBODY, TwoShards, epoch, held
+from tests.support.objects.bulk_delete import NOBODY, TwoShards, epoch, held
 
 SECRET, OTHER = b"secret", b"stays!"
 

@@ -19,6 +19,7 @@ from dwd.objects.values import Caller
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.features.compliance import destroy
 from tests.unit.features.compliance.classification.acting import (
     ADMIN,
     OWNER,
@@ -30,10 +31,6 @@ from tests.unit.features.compliance.classification.acting import (
     refused,
     retain,
 )
-
-
-async def destroy(node: ObjectNode, key: str, version: str = "null") -> None:
-    await node.service.delete_version(ADMIN, "bkt", key, version, bypass=True, deadline=soon())
 
 
 async def untag(node: ObjectNode, caller: Caller) -> None:

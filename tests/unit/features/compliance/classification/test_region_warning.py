@@ -16,8 +16,8 @@ from dwd.pb.admin.v1 import classes_pb2 as pb
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET
-from tests.unit.regions.conflicts.test_retention import lose
-from tests.unit.regions.replication.test_rollback import SETTLE_SECONDS, in_two_regions
+from tests.support.regions.conflicts import lose
+from tests.support.regions.outdated_disks import SETTLE_SECONDS, in_two_regions
 
 
 @pytest.mark.slow

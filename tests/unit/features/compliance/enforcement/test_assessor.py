@@ -9,28 +9,10 @@ from dwd.base.formats.compliance import CheckFinding, CheckId, NotRefused, Scope
 from dwd.features.compliance.enforcement import check_store
 from dwd.features.compliance.enforcement.assessor import OUTAGE_MS, RETEST_MS, RETRY_MS, Assessor
 from dwd.features.compliance.enforcement.core.history import GAP_MS, NOT_ENABLED, CheckStatus
+from tests.support.features.compliance import BROKEN, Told
 from tests.unit.features.compliance.enforcement.conftest import PHI, Clinic
 
 SWITCH = "compliance.hipaa@bucket/phi"
-BROKEN = CheckFinding(state=State.VIOLATED, why="it is broken")
-
-
-class Told:
-    """A check that does as it is told."""
-
-    def __init__(self) -> None:
-        self.finding: CheckFinding | None = None
-        self.failure: Exception | None = None
-        self.tests = 0
-
-    async def probe(self, _scope: Scope) -> CheckFinding | None:
-        return self.finding
-
-    async def self_test(self, _scope: Scope) -> str:
-        self.tests += 1
-        if self.failure:
-            raise self.failure
-        return "it was refused"
 
 
 async def tls(assessor: Assessor, scope: Scope = PHI) -> CheckStatus:

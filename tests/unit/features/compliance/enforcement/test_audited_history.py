@@ -24,8 +24,8 @@ from dwd.features.compliance.reports.core.report import NOTICE, Origin, Period, 
 from dwd.meta.records import Records, numbered
 from tests.support.fakes.audit_retention_node import hot_history
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
+from tests.support.features.compliance import BROKEN, Told
 from tests.unit.features.compliance.enforcement.conftest import PHI, Clinic
-from tests.unit.features.compliance.enforcement.test_assessor import BROKEN, Told
 
 VIOLATED, UNASSESSED = State.VIOLATED, State.NOT_ASSESSED
 PASSED = ("compliance:SelfTest", State.ENFORCED)

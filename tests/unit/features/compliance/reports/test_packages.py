@@ -7,7 +7,7 @@ import io
 import struct
 import tracemalloc
 import zipfile
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable
+from collections.abc import AsyncGenerator
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -15,26 +15,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.formats.evidence_packages import MANIFEST, SEAL_BYTES, SIGNATURE, TRAIL, verify
 from dwd.base.units import MIB
-from dwd.features.compliance.reports.package_writer import PIECE_BYTES, Member, member_of, packed
+from dwd.features.compliance.reports.package_writer import PIECE_BYTES, Member
+from tests.support.features.evidence import FILES, KEY, package, pieces
 
-KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
-FILES = {TRAIL: b"records\n", "incidents/i1.json": b"{}"}
 pytestmark = pytest.mark.filterwarnings("ignore:Duplicate name")
-
-
-def pieces(members: Iterable[Member], key: Ed25519PrivateKey = KEY) -> AsyncGenerator[bytes, None]:
-    async def sign(message: bytes) -> bytes:
-        return key.sign(message)
-
-    async def each() -> AsyncIterator[Member]:
-        for member in members:
-            yield member
-
-    return packed(each(), {"by": "ann"}, sign, unix_ms=1_700_000_000_000)
-
-
-async def package(key: Ed25519PrivateKey = KEY) -> bytes:
-    return b"".join([piece async for piece in pieces([member_of(*pair) for pair in FILES.items()], key)])
 
 
 def fault(content: bytes) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from io import BytesIO
 
@@ -21,34 +20,13 @@ from dwd.base.reports.bodies import body_of
 from dwd.base.units import DAY_MS
 from dwd.features.compliance.enforcement.core.history import CheckStatus, StatePeriod
 from dwd.features.compliance.reports.core import assessment
-from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.forms import sheet_of
-from dwd.features.compliance.reports.core.report import NOTICE, ControlResult, Origin, Period, Report, Sample, period_of
+from dwd.features.compliance.reports.core.report import NOTICE, ControlResult, Period, Report, period_of
 from dwd.features.compliance.reports.library import library
 from dwd.pb.admin.v1 import attestation_pb2
+from tests.support.features.evidence import PERIOD, START, days, made
 
-START = 20_000 * DAY_MS
-PERIOD = Period(from_unix_ms=START, to_unix_ms=START + 100 * DAY_MS)
 MARKUP = '<img src="/no/such.png"/></font><script>&x; 東京 \u202e\x1b -->'
-
-
-def days(first: float, last: float, state: State = State.ENFORCED, why: str = "") -> StatePeriod:
-    return StatePeriod(from_ms=START + int(first * DAY_MS), to_ms=START + int(last * DAY_MS), state=state, why=why)
-
-
-def made(
-    spans: Mapping[CheckId, Sequence[StatePeriod]],
-    framework: Framework = Framework.SOC2,
-    *,
-    text: str = "ann",
-    standings: Sequence[CheckStatus] = (),
-) -> Report:
-    """Every check that is not named was enforced throughout."""
-    now = assessment_of(library(), framework, text, standings)
-    history = {**dict.fromkeys(CheckId, (days(0, 100),)), **spans}
-    samples = {one.name: (Sample(unix_ms=START, text=text),) for one in now.evidence}
-    origin = Origin(cluster="c0ffee", version="1", by=text, made_unix_ms=PERIOD.to_unix_ms)
-    return report_of(now, history, samples, period=PERIOD, origin=origin)
 
 
 def control(report: Report, paragraph: str) -> ControlResult:

@@ -4,50 +4,20 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.features.sql.core.answers import Column
-from dwd.features.sql.core.catalogue import Catalogue, Table, View
 from dwd.features.sql.core.errors import position, sqlstate
-from dwd.features.sql.core.statements import Dialect, Mode, Value
-from tests.support.fakes.sql_worker import Result, Sql
+from dwd.features.sql.core.statements import Mode, Value
+from tests.support.fakes.sql_worker import Sql
+from tests.support.features.postgres import ask
 
 CLIENTS = re.findall(
     r"^-- (\w+: .*), (\d+)\n((?s:.*?));$",
     (Path(__file__).parents[4] / "sql_corpus" / "postgres_clients.sql").read_text(),
     re.MULTILINE,
 )
-FILES = {"shop/sales.csv": b"time,amount\n2026-01-01 00:01:00+00,5\n2026-01-01 00:07:00+00,7\n"}
-CATALOGUE = Catalogue(
-    user="ann",
-    unreadable=("things",),
-    tables=(
-        Table(
-            name="things",
-            comment="What there is.",
-            columns=(
-                Column(name="key", type="VARCHAR", comment="Its name."),
-                Column(name="price", type="DECIMAL(9,2)"),
-                Column(name="tags", type="VARCHAR[]"),
-            ),
-        ),
-    ),
-    views=(
-        View(
-            name="sales",
-            pattern="shop/*.csv",
-            format="csv",
-            columns=(Column(name="time", type="TIMESTAMP WITH TIME ZONE"), Column(name="amount", type="BIGINT")),
-        ),
-    ),
-)
-
-
-def ask(sql: Sql, text: str, values: dict[str, Value] | None = None, **fields: Any) -> Result:
-    return sql.run(text, values, files=FILES, catalogue=CATALOGUE, dialect=Dialect.POSTGRES, **fields)
 
 
 @pytest.mark.parametrize(("count", "text"), [case[1:] for case in CLIENTS], ids=[case[0] for case in CLIENTS])

@@ -11,7 +11,7 @@ from dwd.features.sql.postgres.core.copy_options import copy_options
 from dwd.features.sql.postgres.core.types import BY_NAME, type_of
 from tests.support.fakes.postgres_client import messages_in, told
 from tests.support.fakes.sql_worker import Sql
-from tests.unit.features.sql.postgres.test_dialect import ask
+from tests.support.features.postgres import ask
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from dwd.features.sql.postgres.core.session import Session
 from dwd.features.sql.postgres.core.settings import DEFAULTS, PURPOSE, SETTINGS
 from tests.sql_corpus.attacks import attacks
 from tests.support.fakes.postgres_client import execute, message, parse
-from tests.unit.features.sql.postgres.test_session import Client
+from tests.support.features.postgres import Client
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import datetime as dt
 import struct
-from collections.abc import Iterator
-from contextlib import suppress
 from decimal import Decimal
 
 import pytest
@@ -13,15 +11,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from dwd.base.errors import DwError, Unauthenticated
-from dwd.features.sql.core.answers import Part
-from dwd.features.sql.core.statements import Mode, Statement, Value
-from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, Inbox
+from dwd.features.sql.core.statements import Mode, Value
+from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX
 from dwd.features.sql.postgres.core.parameters import ARRAY_BYTES_MAX, ELEMENTS_MAX
-from dwd.features.sql.postgres.core.portals import Run, Steps, Stop
-from dwd.features.sql.postgres.core.session import PORTALS_MAX, QUERIES_A_TEXT_MAX, STATEMENTS_MAX, Session
+from dwd.features.sql.postgres.core.session import PORTALS_MAX, QUERIES_A_TEXT_MAX, STATEMENTS_MAX
 from dwd.features.sql.postgres.core.settings import DEFAULTS, at_startup, timeout_seconds
 from dwd.features.sql.postgres.core.types import BY_OID
-from tests.support.fakes.counting_queries import parts_of
 from tests.support.fakes.postgres_client import (
     FLUSH,
     SYNC,
@@ -35,47 +30,8 @@ from tests.support.fakes.postgres_client import (
     query,
     told,
 )
+from tests.support.features.postgres import Client
 from tests.support.sampling import examples
-
-
-class Client:
-    """Drives a session as a connection does."""
-
-    def __init__(self) -> None:
-        self.session, self.inbox = Session(DEFAULTS, {"europe/berlin": "Europe/Berlin"}), Inbox()
-        self.session.ready()
-        self.statements: list[Statement] = []
-        self.open: dict[Run, Iterator[Part]] = {}
-
-    def raw(self, *messages: bytes) -> bytes:
-        self.inbox.add(b"".join(messages))
-        frames = iter(lambda: self.inbox.frame(MESSAGE_BYTES_MAX), None)
-        return b"".join(data for frame in frames for data in self._follow(self.session.receive(frame)))
-
-    def __call__(self, *messages: bytes | str) -> str:
-        return told(self.raw(*(query(one) if isinstance(one, str) else one for one in messages)))
-
-    def _follow(self, steps: Steps[None]) -> Iterator[bytes]:
-        reply: Part | DwError | None = None
-        with suppress(StopIteration):
-            while True:
-                step, reply = steps.throw(reply) if isinstance(reply, DwError) else steps.send(reply), None
-                if isinstance(step, bytes):
-                    yield step
-                elif isinstance(step, Stop):
-                    self.open.pop(step.run, None)
-                else:
-                    reply = self._part(step)
-
-    def _part(self, run: Run) -> Part | DwError:
-        if run not in self.open:
-            self.statements.append(run.statement)
-            self.open[run] = parts_of(run.statement)
-        try:
-            return next(self.open[run])
-        except DwError as error:
-            del self.open[run]
-            return error
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.support.fakes.sql_worker import Sql
-from tests.unit.features.sql.postgres.test_dialect import ask
+from tests.support.features.postgres import ask
 
 
 def test_difference_of_two_instants_is_the_elapsed_time(sql: Sql) -> None:

@@ -25,7 +25,7 @@ from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, POISON_BYTES, POISONED, binary
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.support.jobs.harness import Scenario, survive
-from tests.unit.cluster.sharding.test_move import virtually
+from tests.support.meta.virtual_time import virtually
 from tests.unit.features.upgrade.migrations.world import BACK, World
 
 SLOW = {"rows_per_second": "30"}

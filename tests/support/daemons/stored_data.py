@@ -1,0 +1,51 @@
+"""Starts and finalizes clusters on the data of earlier releases."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from tests.compat.regions import Region
+from tests.integration.harness import Ran, until
+
+SHORT_CERTIFICATE = "cannot renew this node's certificate"
+"""A daemon logs this when it starts with a recovered certificate, which lasts one day."""
+
+
+@contextmanager
+def running(regions: list[Region], *, expired: bool = False) -> Iterator[None]:
+    """Runs the daemons, which must log no error. `expired` certificates are replaced as the manual says."""
+    with ExitStack() as stack:
+        for region in regions if expired else ():
+            recovered = region.dwd("recover-identity", "--clock-is-right")
+            assert recovered.code == 0 or "recover.still_valid" in recovered.err  # those of 0.1.0 last until 2028
+        daemons = [stack.enter_context(region.daemon()) for region in regions]
+        for region, daemon in zip(regions, daemons, strict=True):
+            region.wait_ready(daemon)
+            if expired:
+                issue_operator(region)
+        yield
+        assert [daemon.end() for daemon in daemons] == [0] * len(daemons)
+    assert [line for region in regions for line in region.errors() if SHORT_CERTIFICATE not in line] == []
+
+
+def issue_operator(region: Region) -> None:
+    """A node on the data of 0.1.0 is ready a moment before it activates the version that has operators."""
+
+    def attempt() -> Ran | None:
+        ran = region.dwd("operator-issue", "heir", "--role", "admin", "--out", str(region.operator))
+        return None if "meta.version_needed" in ran.err else ran
+
+    until("the version is active", attempt).good()
+
+
+def finalize(region: Region, version: int) -> None:
+    """On the data of 0.1.0, the group of the audit log may be founded meanwhile. It then follows by itself."""
+
+    def versions() -> set[int]:
+        return {group["version"] for group in region.dwctl("raft", "status").good().json["groups"]}
+
+    if json.loads((region.data / "node.json").read_text()).get("version") != version:
+        until("it is finalised", lambda: region.dwctl("upgrade", "finalize", "--yes").good())
+    until("every group has the new version", lambda: versions() == {version})
