@@ -15,12 +15,12 @@ import pytest
 from dwctl.dev.cluster import status_of
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.processes import live_pid
+from perf.demos import misconfigure
 from tests.integration.faulty import Faulty
 from tests.integration.harness import Cluster, running, until
 from tests.integration.screens import Terminal
 from tests.support.fakes.doctor import CHECKS
 from tests.support.fakes.secrets import planted_secrets
-from tools import misconfigure
 
 OF_THIS_MACHINE = ("disk-full", "slow-sync", "swap", "processors", "memory", "silent-device", "failing-worker")
 """What a loaded machine or an earlier test may truly show."""

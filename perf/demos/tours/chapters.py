@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import Any
 
 from dwctl.dev.layout import DevFolder, DevNode, free_ports, load_plan, write_config, write_plan
+from perf.demos import misconfigure
 from perf.demos.tours.clients import CALM_RATE, LARGE_EVERY, Visitors, write_files
 from perf.demos.tours.record import Record
-from tools import misconfigure
 
 LAB = "lab"
 DOCTOR = "dwctl doctor --skip no-backup --skip no-alert-channel"
@@ -107,7 +107,7 @@ def see_the_doctor(record: Record) -> None:
     misconfigure.plant(folder)
     record.do("dwctl wait node/n2=up node/n3=up cluster=serving")
     record.say(
-        f"""`tools/misconfigure.py` injects {len(misconfigure.PLANTED)} faults, such as a wrong clock and a paused
+        f"""`misconfigure.py` injects {len(misconfigure.PLANTED)} faults, such as a wrong clock and a paused
         repair worker. `dwctl doctor` finds them all, and suggests a fix for each."""
     )
     told = record.show(DOCTOR, code=1, paragraphs=2)

@@ -1,7 +1,7 @@
 """Plants five misconfigurations in a running development cluster of three nodes or more, for `dwctl doctor` to find.
 
-python tools/misconfigure.py DIR           plant them
-python tools/misconfigure.py DIR --mend    take them away again
+python -m perf.demos.misconfigure DIR           plant them
+python -m perf.demos.misconfigure DIR --mend    take them away again
 """
 
 from __future__ import annotations
