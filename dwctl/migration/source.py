@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Source:
-    """The source server. `addresses` starts with the current one, and `aliases` lists the remotes that use any."""
+    """The source server. `addresses` has its current address first. `aliases` names the remotes at its addresses."""
 
     remote: str
     addresses: tuple[str, ...]
