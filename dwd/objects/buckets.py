@@ -61,10 +61,8 @@ async def create_bucket(
     then: Sequence[Action] = (),
     deadline: float,
 ) -> BucketInfo:
-    """Creates a bucket. `then` lists further actions that the caller must be allowed to perform on it.
-
-    Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument (name, profile, too few
-    devices), NotFound objects.no_such_named_key, or the errors of `access_documents`.
+    """Creates a bucket. Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument
+    (name, profile, too few devices), NotFound objects.no_such_named_key, or the errors of `access_documents`.
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")

@@ -18,14 +18,17 @@ from dwd.runtime.files import Buffer
 
 
 def with_checksum(context: Context, body: Body, kind: ChecksumKind | None) -> Body:
-    """Returns a body whose checksum is of that kind. One that announces it in `checksum_kind` is not hashed twice."""
+    """Wraps the body to compute a checksum of `kind`, unless its `checksum_kind` shows that it already has one."""
     if kind is None or getattr(body, "checksum_kind", None) is kind:
         return body
     return _HashedBody(context, body, kind)
 
 
 def storable(context: Context, checksum: Checksum | None) -> Checksum | None:
-    """Returns the checksum, or None if some node may lack its algorithm. The write succeeds, as in release 1.1."""
+    """Returns the checksum, or None if some node may not support its algorithm.
+
+    The write then succeeds without a checksum, as in release 1.1.
+    """
     return checksum if checksum is not None and _is_known(context, checksum.kind) else None
 
 

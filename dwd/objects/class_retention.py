@@ -3,7 +3,7 @@
 A bucket whose classes retain anything has object lock, so overwrites and plain deletes destroy nothing. Clients,
 lifecycle rules and bulk deletion all check here before they delete a version permanently.
 
-Invariant: the classification is a fenced document. Once a hold is acknowledged, shards refuse every command that was
+Invariant: classification changes fence writers. Once a hold is acknowledged, shards refuse every command that was
 built without it.
 """
 
@@ -38,7 +38,7 @@ def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
 
 
 def retention_classes(view: ControlView, bucket: BucketRow) -> Classification:
-    """Works like `classification_of`, but costs nothing for a bucket that cannot retain anything."""
+    """Returns the bucket's classification. Without object lock nothing is retained, so the lookup is skipped."""
     return classification_of(view, bucket) if bucket.object_lock else UNCLASSIFIED
 
 
@@ -80,7 +80,10 @@ def require_deletable(classification: Classification, version: ObjectRow, now_un
 def require_class_kept(
     classification: Classification, caller: Caller, version: ObjectRow, changed: ObjectHeaders, now_unix_ms: int
 ) -> None:
-    """Checks new tags. Raises PermissionDenied classification.lowering, and as `require_deletable` does."""
+    """Checks that the new tags do not remove a protected data class or lower the object's class.
+
+    Raises PermissionDenied classification.lowering, or the errors of `require_deletable`.
+    """
     before = classification.of(version.key, decode_headers(version.headers).tags)
     after = classification.of(version.key, changed.tags)
     lost = tuple(label for label in classification.labels if label.data_class in before - after)

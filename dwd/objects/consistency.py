@@ -3,7 +3,7 @@
 Outside of a federation each function only checks the cached federation config once. Reads and conditional writes also
 check for a running restore, since versions that it has not restored yet are read through it.
 
-Invariant: `end_write` is called after the commit, and outside of `Upload.named_by`. Its failure discards nothing.
+Invariant: `end_write` is called after the commit, and outside of `Upload.named_by`. Its failure discards no data.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ async def begin_write(
 
     Raises as `require_served` and `OtherRegions` do, before anything is written.
 
-    A `blind` write does not depend on what the key holds. Any other first fetches what a read-through would return.
+    A `blind` write does not depend on the key's contents. Other writes first fetch the version that a read would see.
     Otherwise a deletion would find nothing to delete, and the object would arrive afterwards.
     """
     restores = None if blind else context.restores.running()
@@ -151,7 +151,7 @@ def require_served(context: Context, caller: Caller, row: BucketRow, *, listing:
 
 
 def elsewhere(federation: Federation, settings: Replication, bucket: str) -> Conflict:
-    """Returns the error for a request that needs more of the bucket than this region holds."""
+    """Returns the error for a request that needs bucket data which this region does not store."""
     holders = ", ".join(region.name for region in federation.peers() if settings.holds_all(region))
     coverage = "stores only part of" if settings.holds(federation.own) else "does not store"
     return Conflict(

@@ -129,7 +129,7 @@ async def validate_upload(
     *,
     deadline: float,
 ) -> None:
-    """Validates the object that an upload becomes. It has `size` bytes and begins with the part `first`.
+    """Validates the object that completing an upload would create. It has `size` bytes and starts with part `first`.
 
     Raises InvalidArgument objects.rule_size, objects.rule_broken; NotFound objects.no_such_upload.
     """

@@ -308,7 +308,7 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
 def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     """Returns the request details for event notifications, or None for internal work and buckets without rules.
 
-    New rules give the bucket a new epoch. So a row that is newer than the local control state may have some.
+    New rules give the bucket a new epoch. So a row that is newer than the local control state may have rules.
     """
     view = meta.view
     if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:

@@ -213,10 +213,11 @@ def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
 async def share_part(
     context: Context, caller: Caller, source: Reader, key: str, upload_id: str, number: int, *, deadline: float
 ) -> PartInfo | None:
-    """Makes a part of a range that passed `can_share`. Raises as `put_part` does.
+    """Creates a part that shares the blocks of a range that passed `can_share`. Raises as `put_part` does.
 
-    Returns None where the bytes have to be written after all: the upload is sealed, screened or has a storage
-    class or a checksum, the source changed meanwhile, or the shard does not know extents yet.
+    Returns None if the bytes must be copied instead. That is so if the upload is encrypted, is scanned for sensitive
+    data, or has a storage class or checksum. It is also so if the source has changed, or the shard does not support
+    extents yet.
     """
     row, upload = await upload_for_part(context, caller, source.info.bucket, key, upload_id, number, deadline=deadline)
     headers = decode_headers(upload.headers)
@@ -260,7 +261,7 @@ def _has_same_headers(wanted: ObjectHeaders, source: ObjectHeaders) -> bool:
 def _plan_checksum(
     existing: Checksum | None, requested: ChecksumKind | None
 ) -> tuple[ChecksumKind | None, Checksum | None]:
-    """Returns the algorithm of a copy, and the source's checksum if that holds for the copy too."""
+    """Returns the copy's checksum algorithm, and the source's checksum if the copy can reuse it."""
     if existing is None or requested not in {None, existing.kind}:
         return requested, None
     return existing.kind, None if existing.composite else existing

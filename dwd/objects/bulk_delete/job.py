@@ -28,7 +28,7 @@ REGIONS_SECONDS = 30.0
 """How long a job waits for the earlier writes of other regions."""
 
 PendingSenders = Callable[[str, int], Awaitable[Sequence[str]]]
-"""Returns the regions that may still send a bucket's changes from up to a timestamp. 0 means any time."""
+"""Returns the regions that may still send changes made to a bucket up to a timestamp. 0 means any time."""
 
 
 async def _no_regions(_bucket: str, _until: int) -> Sequence[str]:
@@ -40,7 +40,7 @@ def emptying_kinds(meta: MetaClient, clock: Clock, senders: PendingSenders = _no
 
 
 class EmptyingKind:
-    """Implements `JobKind`."""
+    """The job kind that empties a bucket or deletes a prefix."""
 
     def __init__(self, name: str, meta: MetaClient, clock: Clock, senders: PendingSenders = _no_regions) -> None:
         self.name = name
@@ -76,7 +76,7 @@ class EmptyingKind:
             raise _build_locked_error(progress)
 
     async def verify(self, job: RunningJob) -> None:
-        """Reports what was deleted and what remains. The last pass proved that the remainder is newer than the job."""
+        """Reports what was deleted and what remains. After the last pass, only objects newer than the job remain."""
         listing = self._make_listing(job.arguments)
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
         bucket = await listing.bucket()

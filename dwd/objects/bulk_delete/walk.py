@@ -145,13 +145,13 @@ class Walk:
             key=page.key,
             version=page.version,
             deleted=progress.deleted + deleted_count,
-            # What the first pass could not delete may have been deleted by a client: the next one tells.
+            # What the first pass could not delete may have been deleted by a client: the next pass checks.
             again=progress.again or deleted_count > 0 or bool(due and not progress.passes),
             refused=progress.refused + len(due) - deleted_count,
         )
         return progress, page.more
 
-    async def _delete(self, bucket: BucketRow, at: Progress, due: Sequence[ObjectRow]) -> int:
+    async def _delete(self, bucket: BucketRow, progress: Progress, due: Sequence[ObjectRow]) -> int:
         """Deletes the versions in batches per shard, and returns how many were deleted."""
         marking, deleted_count = self._listing.marking(bucket), 0
         if (
@@ -165,7 +165,11 @@ class Walk:
                     for row in batch
                 )
                 command = DeleteVersions(
-                    bucket=bucket.name, bucket_epoch=bucket.epoch, until=at.until, marking=marking, versions=versions
+                    bucket=bucket.name,
+                    bucket_epoch=bucket.epoch,
+                    until=progress.until,
+                    marking=marking,
+                    versions=versions,
                 )
                 try:
                     deleted_count += (await self._job.shard(group, command)).count

@@ -33,7 +33,7 @@ _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
 }
 """Width in bits and reflected polynomial."""
 PARTS_A_PIECE = 50
-"""CRCs combined in one piece of work, each of which takes up to 0.1 ms."""
+"""The number of CRCs combined between yields. Each CRC takes up to 0.1 ms."""
 _MATRIX_CACHE: dict[tuple[ChecksumKind, int], list[int]] = {}
 _DIGEST_CHARACTERS = 32
 
