@@ -34,7 +34,7 @@ _USERS = (Part.USERS,)
 class ControlCredentials:
     """Implements `dwd.objects.authentication.Credentials`. It caches credentials until a user or policy changes.
 
-    `guests` are keys that the control group does not know: those of this node's running self-test.
+    `guests` are the access keys of this node's running self-test. The control group does not store them.
     """
 
     def __init__(

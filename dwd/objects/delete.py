@@ -52,7 +52,7 @@ async def delete(
     try:
         receipt = await first_receipt(proposing)
     except NotFound as error:
-        if error.code == "objects.no_such_key" and await _is_marked(context, row, key, deadline=deadline):
+        if error.code == "objects.no_such_key" and await _has_delete_marker(context, row, key, deadline=deadline):
             raise Conflict("objects.precondition_failed", "the object is already deleted") from None
         raise
     await end_write(majority, receipt.version_id)
@@ -61,7 +61,7 @@ async def delete(
     )
 
 
-async def _is_marked(context: Context, row: BucketRow, key: str, *, deadline: float) -> bool:
+async def _has_delete_marker(context: Context, row: BucketRow, key: str, *, deadline: float) -> bool:
     """Returns whether the key's latest version is a delete marker."""
     if row.versioning is Versioning.OFF:
         return False

@@ -1,6 +1,6 @@
 """Computes CRC-64/NVME with a lookup table, unless a faster implementation is installed.
 
-The table runs at a few MB/s. `dwd.api.s3.native_crc64` finds ISA-L's at start and installs it; the values are the same.
+The table runs at a few MB/s. `dwd.api.s3.native_crc64` installs ISA-L's equivalent implementation at startup.
 
 Source: NVM Command Set Specification 1.0, section 5.2.1.3.4; check value of "123456789" is 0xAE8B14860A799888.
 """

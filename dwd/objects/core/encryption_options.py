@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 
 ENCRYPTION_OPTIONS = "encryption-options"
 OPTIONS_VERSION = 19
-"""From this active version on, buckets keep this document and objects keep `KmsOptions`."""
+"""The first active version in which buckets store this document and objects store `KmsOptions`."""
 
 
 @frozen
@@ -19,7 +19,7 @@ class EncryptionOptions:
     """The ARN or alias by which the client named the default key."""
     bucket_key: bool = False
     blocks_customer_keys: bool | None = None
-    """Whether new objects with SSE-C are refused. None means that the client did not say, and allows them."""
+    """Whether new objects with SSE-C are refused. None means unset, which allows them."""
 
 
 NO_OPTIONS = EncryptionOptions()

@@ -76,7 +76,7 @@ def decode_more(encoded: bytes) -> ObjectHeaders:
 
 
 def origin_of(encoded: bytes, stamp: int) -> Origin | None:
-    """Returns the origin of the version with this stamp. A copy may share the headers, but not the identity."""
+    """Returns an imported version's origin, or None unless it matches `stamp`. Copies may share the headers."""
     origin = decode_more(encoded).origin if b'"origin":[' in encoded else None
     return origin if origin is not None and origin.stamp == stamp else None
 

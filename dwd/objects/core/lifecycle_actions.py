@@ -29,7 +29,7 @@ CHEAPER = ("STANDARD_IA", INTELLIGENT, "ONEZONE_IA", "GLACIER_IR", *ARCHIVES)
 
 @frozen
 class Calendar:
-    """The length of a day. A real day ends at midnight UTC; a shortened one, for drills, is not rounded."""
+    """Computes due times. Real days end at midnight UTC; days shortened for drills are not rounded."""
 
     day_ms: int = DAY_MS
 

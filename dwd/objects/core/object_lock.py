@@ -51,7 +51,7 @@ def decode_rule(document: bytes) -> LockRule | None:
 
 
 def lock_of(rule: LockRule | None, wanted: Lock | None, now_ms: int) -> Lock:
-    """Returns the lock of a version that is written now. A hold alone leaves the retention to the bucket's rule."""
+    """Returns the lock for a new version. If only a legal hold is requested, the default retention still applies."""
     if wanted is not None and wanted.mode is not LockMode.NONE:
         return wanted
     hold = wanted is not None and wanted.hold
