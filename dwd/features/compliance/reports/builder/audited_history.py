@@ -27,7 +27,7 @@ from dwd.features.compliance.reports.core.report import Period
 from dwd.features.context import FeatureContext
 
 SEARCH_SECONDS = 30.0
-"""The limit for each of the two searches. The archive has no index, so years of it can take much longer."""
+"""The timeout of each of the two audit log searches. The archive has no index, so a full search can be slow."""
 _UNREADABLE = (Unavailable, DeadlineExceeded, Corrupt, NotFound)
 _UNCONFIRMED_CAVEAT = (
     "The audit log does not confirm some stored states, so they count as not assessed. "
@@ -60,7 +60,7 @@ async def audited_history(context: FeatureContext, scope: Scope, period: Period)
         caveat = _format_caveat("The oldest states", f"it starts at {format_time(read_from_ms)}")
     corrected = await asyncio.to_thread(_find_corrections, scope, stored, changes, now_ms, complete=not caveat)
     if caveat or any(line[-1].at_ms > period.from_unix_ms for lines in corrected.values() for line in lines):
-        # A confirmation or a self-test that passed can replace a missing event. They are many, so they are read last.
+        # A confirmation or a self-test that passed can replace a missing event. These are numerous, so read them last.
         since_ms = max(read_from_ms, period.from_unix_ms - 2 * RETEST_MS)
         confirmation_query = replace(query, action="", since_ms=since_ms, until_ms=period.to_unix_ms + 2 * RETEST_MS)
         with suppress(TimeoutError, *_UNREADABLE):

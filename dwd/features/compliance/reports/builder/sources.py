@@ -31,7 +31,7 @@ from dwd.features.slo.months import MonthlyReports
 from dwd.features.vulnerabilities.wiring import cluster_scans
 
 Source = Callable[[FeatureContext, Period, str], AsyncIterator[Member]]
-"""Yields the files of a period. It is given the path of their file or folder."""
+"""Yields the evidence files for a period. The last argument is their path in the package."""
 
 
 async def _collect_self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:

@@ -164,9 +164,9 @@ def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
 
 
 def exceptions_of(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]:
-    """Returns the exceptions to list, oldest first, and how many are left out. Violations are the last to be left out.
+    """Returns the exceptions to list, oldest first, and the number omitted. Violations have priority.
 
-    Gaps are not among them, because a report lists those once for all checks.
+    Gaps are excluded, because a report lists them once for all checks.
     """
     lapsed = [span for span in spans if span.state in _LAPSED and not span.gap]
     listed = sorted(lapsed, key=lambda span: (_RANK(span.state), span.from_ms))[-LISTED_MAX:]

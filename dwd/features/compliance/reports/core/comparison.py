@@ -17,7 +17,7 @@ from dwd.base.frozen import frozen
 from dwd.features.compliance.enforcement.core.history import GAP_MS, NOT_ENABLED, Entry, Mark, StatePeriod, periods_of
 
 DELIVERY_MS = 10_000
-"""The event of a more recent change may still be on its way to the audit log."""
+"""Changes newer than this may not have reached the audit log yet."""
 VIOLATION_MISSING = "the audit log has this violation, but the stored history does not"
 UNCONFIRMED = "the audit log does not confirm the stored history"
 _OFF = ""
@@ -72,7 +72,7 @@ def _sort_and_prune(changes: Iterable[Change]) -> list[Change]:
 
 
 def _proves_violation(change: Change, following: Change, spans: Sequence[StatePeriod]) -> bool:
-    """Returns whether a violation lasted from one event to the next. It did not if the event of its end was lost."""
+    """Returns whether a violation lasted between the two events. A lost end-of-violation event does not count."""
     if change.after != State.VIOLATED or not spans:
         return False
     if following.before is None and following.after == State.VIOLATED and _to_logged_state(spans[-1]) != State.VIOLATED:
@@ -81,13 +81,13 @@ def _proves_violation(change: Change, following: Change, spans: Sequence[StatePe
 
 
 def _skip_clock_skew(spans: Sequence[StatePeriod], logged: str) -> Sequence[StatePeriod]:
-    """Skips the time until the event's entry, which is later than the event if the clock of a new leader is behind."""
+    """Drops a short first span caused by clock skew: a new leader's clock can date an event before its entry."""
     is_late = len(spans) > 1 and _to_logged_state(spans[0]) != logged == _to_logged_state(spans[1])
     return spans[1:] if is_late and spans[0].to_ms - spans[0].from_ms < GAP_MS else spans
 
 
 def _find_differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
-    """Yields the spans between two events that are better than the events allow."""
+    """Yields the spans between two audit events whose stored state is better than the events support."""
     for number, span in enumerate(spans):
         stored = _to_logged_state(span)
         if stored in _GOOD:

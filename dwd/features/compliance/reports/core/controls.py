@@ -60,7 +60,7 @@ class Evidence:
     command: str
     query: Mapping[str, str] = field(default_factory=dict)
     of_buckets: bool = False
-    """The report of one bucket samples only the records of that bucket."""
+    """Whether a single bucket's report samples only that bucket's records."""
 
 
 @frozen

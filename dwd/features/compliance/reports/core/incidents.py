@@ -49,7 +49,7 @@ class TimelineEntry:
 
 @frozen
 class Timeline:
-    """An incident's notes, and copies of its events, which expire. `about` lists their subjects, such as alerts."""
+    """An incident's notes and events. Events are copied because they expire. `about` lists subjects such as alerts."""
 
     about: tuple[str, ...] = ()
     notes: tuple[TimelineEntry, ...] = ()
