@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 @frozen
 class FeatureContext(AdminContext):
-    """The context of the admin API, and what it takes to build workers and jobs."""
+    """Extends the admin API's context with the dependencies of workers and jobs."""
 
     node_name: str
     rng: Rng
@@ -40,7 +40,7 @@ class FeatureContext(AdminContext):
     tasks: Tasks
     """A task that fails here stops the node."""
     stack: AsyncExitStack
-    """It unwinds after the listeners have closed."""
+    """Holds cleanup callbacks, which run after the listeners have closed."""
     drain_seconds: Callable[[], float]
     """Returns how long requests in progress may still take, once the node is stopping."""
     components: dict[object, Any]

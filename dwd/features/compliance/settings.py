@@ -1,4 +1,4 @@
-"""The settings and the input field of compliance. `dwd.base.settings.frameworks` has those that enable frameworks."""
+"""Defines compliance settings and the person name field. Frameworks are enabled in `dwd.base.settings.frameworks`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Installs what applies from a node's first request on, and loads the rest of compliance when it is needed.
+"""Installs the request checks at startup, and loads the rest of the compliance feature on demand.
 
-Invariant: while a framework is enabled, no request and no job goes on before the enforcer is loaded.
+Invariant: while a framework is enabled, requests and jobs wait until the enforcer is loaded.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """Stores incidents in the control group, and builds their timelines from the event history.
 
-    incident.open/N, incident.closed/N   the incident; the open ones fit one page of every node's copy
+    incident.open/N, incident.closed/N   the incident; all open incidents fit in one page of records
     incident.story/N                     its notes and events
     incident.count/all                   the last number
 
-One command changes all that belongs together, and records the event.
+A single command updates an incident's records and adds the cluster event.
 """
 
 from __future__ import annotations
@@ -120,7 +120,7 @@ class Incidents:
             yield incident
 
     async def latest(self, most: int, *, closed: bool) -> tuple[list[Incident], bool]:
-        """Returns the last of what `each` yields, newest first, and whether there are more."""
+        """Returns the last `most` incidents in the reverse order of `each`, and whether there are more."""
         newest: deque[Incident] = deque(maxlen=most + 1)
         async for incident in self.each(closed=closed):
             newest.appendleft(incident)

@@ -28,7 +28,7 @@ from dwd.base.units import KIB
 from dwd.features.compliance.reports.core.report import Sample
 
 PIECE_BYTES = 64 * KIB
-"""This much is compressed in one turn of the event loop, and about as much is sent at a time."""
+"""The bytes compressed between yields to the event loop, and the approximate size of each chunk sent."""
 
 
 @frozen
@@ -48,7 +48,7 @@ async def packed(
     *,
     unix_ms: int,
 ) -> AsyncGenerator[bytes, None]:
-    """Yields the zip file. `heading` begins the manifest. Raises InvalidArgument, and what the members raise."""
+    """Yields the zip file. `heading` has the manifest's first fields. Raises InvalidArgument or a member's error."""
     writer = _Writer(unix_ms)
     with writer.archive:
         async for member in members:

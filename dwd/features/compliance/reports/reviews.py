@@ -1,6 +1,6 @@
 """Stores access reviews in the control group, expires unattested access, and provides the check access.review.
 
-    review.head/N              the review; all of them fit one page of every node's copy
+    review.head/N              the review; all reviews fit in one page of records
     review.page/N/DRAFT/K      its entries, written before the head that names the draft
 
 Invariants: one review is open at a time. An entry is marked as expiring before its access is taken away, so an
@@ -133,7 +133,7 @@ class Reviews:
         return await self._settle(head, pages, {*holders, *(entry.holder for entry in chosen)})
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
-        """Takes the access of the holders away now. Raises SafetyRefused, and what `attest` does."""
+        """Revokes the holders' access immediately. Raises SafetyRefused, or the errors of `attest`."""
         note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         if not holders:
             raise InvalidArgument("review.nobody", "no holder specified", hint="specify a holder, such as user/alice")
@@ -180,7 +180,7 @@ class Reviews:
             expiring = (entry for entry in page.entries if entry.decision is Decision.EXPIRING)
             ended = {entry.holder: await self._revoke(head.value.review, entry, in_force) for entry in expiring}
             await self._rewrite(name, page, ended, while_in={Decision.EXPIRING})
-        # They are read anew, because somebody else may have decided on the last of the others meanwhile.
+        # Reread the pages, because another caller may have decided the remaining entries meanwhile.
         entries, review = _flatten_pages(await self._read_pages(head)), head.value.review
         if not any(entry.decision in UNSETTLED for entry in entries):
             expired = sum(entry.decision is Decision.EXPIRED for entry in entries)
@@ -298,7 +298,7 @@ class ReviewWatch:
         name = f"{CANARY}{self._cluster}"
         canary = Entry(holder=f"user/{name}", rights=())
         try:
-            with suppress(AlreadyExists):  # an earlier self-test was broken off
+            with suppress(AlreadyExists):  # an earlier self-test was interrupted
                 await self._meta.control(CreateUser(name=name, admin=False), deadline=self._deadline())
             if decisions_when_due([canary], [canary])[canary.holder][0] is Decision.EXPIRING:
                 await self._reviews.holders.end(canary)

@@ -1,4 +1,4 @@
-"""The files that a node gives to a support bundle. `dwctl doctor` reads one of them too."""
+"""Builds a node's files for a support bundle. `dwctl doctor` also reads `machine.json`."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Pi
             "diagnosis.no_piece", f"unknown support bundle file {name[:64]!r}", hint=f"use one of: {', '.join(_MAKERS)}"
         )
     content = await _MAKERS[name](context)
-    # Half a line could hold half a secret, which no pattern would know.
+    # Half a line could hold half a secret, which redaction patterns would miss.
     trimmed = content if len(content) <= PIECE_BYTES_MAX else content[: content.rfind(b"\n", 0, PIECE_BYTES_MAX) + 1]
     return pb.Piece(content=trimmed, cut_bytes=len(content) - len(trimmed))
 

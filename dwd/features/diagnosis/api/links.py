@@ -18,7 +18,7 @@ from dwd.pb.admin.v1 import diagnosis_pb2_grpc
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 TESTED_MAX = 16
-"""The most peers that a node tests, since all pairs would cost too much. A node also reports each detour it uses."""
+"""The most peers that a node tests, since testing all pairs costs too much. Fallback routes are always reported."""
 ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
 ASKED_AT_ONCE = 32
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def stub_of(context: FeatureContext, node: NodeId, lane: ChannelKind = ChannelKi
 
 
 def neighbours(context: FeatureContext, most: int) -> list[NodeRow]:
-    """Returns the nodes that follow this one in the ring of ids. So each node is called by as many as it calls."""
+    """Returns up to `most` nodes that follow this one in a ring ordered by ID, which spreads the probes evenly."""
     topology = context.meta.view.topology_or_none()
     others = [row for row in (topology.nodes if topology else ()) if row.node != context.node]
     return sorted(others, key=lambda row: (row.node < context.node, row.node))[:most]

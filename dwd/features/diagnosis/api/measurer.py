@@ -24,7 +24,7 @@ from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.config.installation import Installation
 
 PART_SECONDS = 20.0
-"""No further target is begun after this."""
+"""The time limit of one benchmark. No new target is started after it."""
 TARGET_SECONDS = 8.0
 PEERS_MAX = 3
 STREAMS = 4
@@ -48,7 +48,7 @@ class Measurer:
             raise InvalidArgument("diagnosis.no_part", f"unknown benchmark {part[:64]!r}", hint=", ".join(Part))
         if node != self._context.node:
             stub, seconds = stub_of(self._context, node), PART_SECONDS + TARGET_SECONDS + PEER_SECONDS
-            await ping(self._context, node)  # a node that hangs is given up in seconds
+            await ping(self._context, node)  # fails within seconds if the node hangs
             return await call(stub.MeasurePart, pb.MeasurePartRequest(part=part), seconds=seconds, mutation=False)
         if self._measuring:
             raise Busy("diagnosis.measuring", "another benchmark is running on this node", hint="retry in a minute")
