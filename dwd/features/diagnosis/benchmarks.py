@@ -1,6 +1,6 @@
 """Measures a disk and the codec of this node. Every function blocks, and is bounded in time and bytes.
 
-Invariant: the file that is written has no name, so nothing stays behind, even when the daemon is killed.
+Invariant: the test file has no directory entry, so nothing is left behind, even when the daemon is killed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from dwd.features.diagnosis.core.normal import Figure, Measure
 from dwd.runtime import portable
 
 TRIAL_SECONDS = 0.5
-"""No further sample is begun after this."""
+"""The time limit of one measurement. No new sample is started after it."""
 SAMPLES_MAX = 32
 PAGE_BYTES = 4 * KIB
 PIECE_BYTES = BLOCK_BYTES

@@ -35,12 +35,10 @@ T = TypeVar("T")
 
 
 class Probes:
-    """Runs disk probes, which may block forever, without tying up the daemon's threads.
+    """Runs disk probes, which may block forever, without tying up the daemon's threads. Use it on one event loop.
 
-    Invariant: there is at most one thread for each name. Whoever asks while it runs waits for the same answer, so a
-    disk that hangs costs one thread however often it is asked.
-
-    Owned by one event loop.
+    Invariant: each probe name has at most one thread, and concurrent callers share its result. A hung disk therefore
+    costs one thread, however often it is probed.
     """
 
     def __init__(self) -> None:
@@ -118,7 +116,7 @@ class Examiner:
     async def _probe_disk(self, path: Path, clock: Clock) -> Disk:
         try:
             return await self.probes.run(f"look at {path}", partial(_inspect_disk, path, clock), seconds=LOOK_SECONDS)
-        except Busy:  # the process is short of something, which says nothing of the disk
+        except Busy:  # the process lacks a resource, which is not the disk's fault
             return Disk(path=str(path))
         except DwError as error:
             return Disk(path=str(path), error=error.message)
@@ -154,7 +152,7 @@ def _inspect_disk(path: Path, clock: Clock) -> Disk:
 
 @cache
 def disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
-    """Returns the fallbacks that files in the directory use. It blocks. Raises OSError, and then probes again later."""
+    """Probes which fast paths the directory lacks. Blocks. Raises OSError, in which case nothing is cached."""
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file, tempfile.TemporaryFile(dir=directory) as clone:
         file.write(bytes(PROBE_BYTES))
         descriptor = file.fileno()
@@ -171,7 +169,7 @@ def disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
 def _is_supported(attempt: Callable[[], object]) -> bool:
     try:
         attempt()
-    except BlockingIOError:  # a read found nothing in the cache, which is an answer
+    except BlockingIOError:  # a cache miss still shows that the call is supported
         pass
     except OSError as error:
         if error.errno not in libc.UNSUPPORTED:

@@ -15,4 +15,4 @@ if TYPE_CHECKING:
 
 DOCTOR_CHECKS: ExtensionPoint[FeatureChecks] = ExtensionPoint()
 MACHINE_FACTS: ExtensionPoint[Callable[[FeatureContext, Machine], Machine]] = ExtensionPoint()
-"""Each adds to what a node reports about itself."""
+"""Functions that add facts to a node's report about itself."""

@@ -156,9 +156,9 @@ def _get_label(key: metrics.Key, name: str) -> str:
 
 
 async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChecksReply:
-    """Gathers the facts from all sources at once, each within a deadline, and answers with what the checks find.
+    """Gathers facts from all sources concurrently, each with a timeout, and returns the results of the checks.
 
-    Raises InvalidArgument for a check that does not exist, and Unavailable on a node without a copy of control.
+    Raises InvalidArgument for an unknown check, or Unavailable if this node has no control group replica.
     """
     added = await DOCTOR_CHECKS.in_use(context)
     checks = all_checks(added)

@@ -13,16 +13,19 @@ from dwd.features.diagnosis.core.facts import Facts
 
 class Severity(IntEnum):
     ADVICE = 1
-    """It may be what the operator wants."""
+    """The condition may be intentional."""
     WARNING = 2
-    """It costs speed now, or safety at the next fault."""
+    """The condition reduces performance now, or safety at the next failure."""
     CRITICAL = 3
     """Data or service is at stake now."""
 
 
 @frozen
 class DoctorFinding:
-    """`evidence` says what was seen, with figures. `command` is a suggestion; a remark may follow it after " # "."""
+    """A problem found by a check. `evidence` gives the observed figures.
+
+    `command` is a suggested command, optionally followed by " # " and a remark.
+    """
 
     severity: Severity
     subject: str
@@ -32,7 +35,10 @@ class DoctorFinding:
 
 @frozen
 class Check:
-    """`fault` names what is looked for, and `consequence` what it leads to."""
+    """A doctor check. `fault` names the problem that it detects, and `consequence` the problem's effect.
+
+    `needs` lists the required fact sources, and `look` yields the findings.
+    """
 
     name: str
     fault: str
@@ -43,12 +49,12 @@ class Check:
 
 @frozen
 class FeatureChecks:
-    """The checks of one feature. They are listed behind the check named `after`, or else at the end."""
+    """The checks of one feature. They are listed after the check named by `after`, or else at the end."""
 
     checks: tuple[Check, ...]
     after: str = ""
     sources: Mapping[str, Callable[[Any], Awaitable[object]]] = field(default_factory=dict)
-    """Each takes the node's context. Its result is put into `Facts.of_features`, under the same name."""
+    """Functions that gather facts from the node's context. Results go into `Facts.of_features` under the same key."""
 
 
 def check(

@@ -57,7 +57,7 @@ class Device:
     reason: str = ""
     errors: int = 0
     avoided_by: tuple[str, ...] = ()
-    """The nodes that ask it last or not at all, because it answered them slowly."""
+    """The nodes that avoid this device because it responded slowly."""
     unscrubbed_days: float = 0.0
     """Days since the latest scrub started, or 0 if the device is empty."""
 
@@ -68,7 +68,7 @@ class Worker:
     name: str
     paused: bool = False
     error: str = ""
-    """Why its last run failed."""
+    """The error from the worker's last run, if it failed."""
 
 
 @frozen
@@ -104,7 +104,7 @@ class Job:
 
 @frozen
 class Certificate:
-    """`kind` is "node", "authority" or "operator"."""
+    """A certificate's validity period. `kind` is "node", "authority" or "operator"."""
 
     kind: str
     name: str
@@ -145,7 +145,7 @@ class Facts:
     buckets: tuple[Bucket, ...] = ()
     missed_goals: tuple[MissedGoal, ...] = ()
     absent_keys: Mapping[tuple[str, str], list[str]] = field(default_factory=dict)
-    """Condition keys that no request has, by the kind and name of what holds the policy."""
+    """Condition keys that no request has, by the kind and name of the entity whose policy uses them."""
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
     """When the layout that awaits an operator was staged, or 0 if there is none."""

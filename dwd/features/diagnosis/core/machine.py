@@ -20,7 +20,7 @@ class Disk:
 
     path: str
     holds_log: bool = False
-    """This is the data directory. Every other directory is a device."""
+    """Whether this is the node's data directory, as opposed to a device."""
     name: str = ""
     """The name of the whole disk, such as "sda", or else the file system's device number."""
     file_system: str = ""
@@ -62,7 +62,7 @@ class Machine:
     gateway_workers: int = 0
     device_processes: int = 0
     loopback: bool = False
-    """Other nodes call it on loopback, as in a development cluster."""
+    """Whether other nodes reach this node on a loopback address, as in a development cluster."""
     disks: tuple[Disk, ...] = ()
     listeners: tuple[Listener, ...] = ()
     settings: Mapping[str, str] = field(default_factory=dict)
@@ -73,4 +73,4 @@ class Machine:
     """Maps each peer without a normal route to its relay node, or to "" if only small packets get through."""
     fallbacks: tuple[str, ...] = ()
     missing_sql_protections: tuple[str, ...] = ()
-    """The parts of the sandbox that its last SQL worker lacked. It is empty until the first query."""
+    """The sandbox protections that the node's last SQL worker lacked. This is empty until the first query."""

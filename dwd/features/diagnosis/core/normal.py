@@ -1,7 +1,7 @@
-"""What `dwctl debug perf` measures, and the figure at which each measure stops being normal.
+"""Defines the measurements of `dwctl debug perf` and their normal limits.
 
-The bounds are rules of thumb for modest servers in one site. They are wide on purpose: a figure beyond one is worth
-a look on any hardware.
+The limits are rules of thumb for modest servers in one site. They are deliberately loose, so that a result outside them
+deserves attention on any hardware.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Measure:
 
 @frozen
 class Figure:
-    """`target` is the directory, peer or profile. A time is a median, and `worst` the slowest of its samples."""
+    """A benchmark result for a directory, peer or profile. For times, `value` is the median, `worst` the maximum."""
 
     measure: Measure
     target: str

@@ -18,7 +18,7 @@ ALIKE = (
     "s3.domain",
     "s3.region",
 )
-"""Keys of dwd.toml that must have one value in a cluster."""
+"""The dwd.toml keys that must have the same value on all nodes."""
 LOG_LEVEL = "telemetry.log_level"
 SETTINGS = (*ALIKE, LOG_LEVEL)
 """All keys that checks look at."""
