@@ -1,6 +1,6 @@
 """Reads information about this process and its disks from Linux. Every function blocks.
 
-A sandbox may hide any of these files. What cannot be read is left out, and is no error.
+A sandbox may hide any of these files. Unreadable values are omitted without an error.
 
 Source: proc(5) and sysfs(5).
 """

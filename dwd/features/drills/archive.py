@@ -57,7 +57,7 @@ class Archive:
         await self._reports.put(f"{report.scenario}/{numbered(job.id)}", report, fence=job.fence)
 
     def verdicts(self) -> dict[str, Point]:
-        """Returns each scenario's last drill that was not stopped, as this node's copy of control has it."""
+        """Returns each scenario's last drill that was not stopped, from the local control group replica."""
         return {record.name: record.value for record in self._verdicts.known(self._view)}
 
     async def find(self, scenario: str, job: JobId) -> Report | None:
@@ -86,7 +86,7 @@ class Archive:
         return record.value.public if record else ""
 
     async def signer(self) -> Ed25519PrivateKey:
-        """Returns the key, which is made at its first use."""
+        """Returns the signing key, and generates it on first use."""
         while (record := await self._signers.find(_RECORD_NAME)) is None:
             key = Ed25519PrivateKey.generate()
             signer = Signer(public=key.public_key().public_bytes_raw().hex())

@@ -35,7 +35,10 @@ _KIND = "drill.canary"
 
 @frozen
 class Notes:
-    """The Unix ms at which the canaries from `first` on were acknowledged. `every_seconds` 0 means switched off."""
+    """A page of canary acknowledgment times in Unix ms, starting with canary number `first`.
+
+    Canaries are disabled if `every_seconds` is 0.
+    """
 
     first: int = 0
     acknowledged: tuple[int, ...] = ()
@@ -79,7 +82,7 @@ class Canaries:
         return record.value if record else Notes()
 
     async def switch(self, every_seconds: int, *, owner: str) -> Notes:
-        """Sets the period, and makes the bucket for `owner`. Raises InvalidArgument, Conflict."""
+        """Sets the canary interval, and creates the canary bucket for `owner`. Raises InvalidArgument or Conflict."""
         dr = self._dr
         if every_seconds > EVERY_SECONDS_MAX:
             raise InvalidArgument("drill.canary_period", "the canary interval must be at most one hour", hint="try 10s")
@@ -106,7 +109,7 @@ class Canaries:
         return Progress.IDLE
 
     async def write(self, notes: Notes) -> None:
-        """Writes the canary that follows these notes. One whose outcome stays unknown is written again later."""
+        """Writes the next canary and records its time. A write with an unknown outcome is repeated later."""
         dr, number = self._dr, notes.count
         if len(notes.acknowledged) == PAGE:
             await self._pages.put(numbered(notes.first // PAGE % PAGES_KEPT), notes)
@@ -139,7 +142,7 @@ class Canaries:
         return None
 
     async def acknowledged(self, number: int) -> int | None:
-        """Returns the time of a canary, if it is in the notes."""
+        """Returns when a canary was acknowledged, in Unix ms, or None if that is not on record."""
         head = await self.notes()
         page = head if number >= head.first else await self._find_page(number)
         return page.acknowledged[number - page.first] if page and number < page.count else None

@@ -44,7 +44,7 @@ async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]
     with suppress(TimeoutError):
         async with asyncio.timeout(deadline - dr.clock.monotonic()):
             while await list_remaining() or any(row.job in chosen for row in await live_drills(dr)):
-                with suppress(DwError):  # the answer says what stays
+                with suppress(DwError):  # the result lists the faults that remain
                     await undo_abandoned(dr)
                 await asyncio.sleep(POLL_SECONDS)
     return chosen, await list_remaining()

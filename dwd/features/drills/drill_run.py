@@ -25,7 +25,7 @@ UNTOUCHED = "this cluster's nodes and data are not affected"
 
 @frozen
 class DrillPlan:
-    """`scope` says what is done to which cluster. `repo` names the repository that is read, if any."""
+    """A scenario's plan. `scope` lists what is done to which cluster; `repo` is the repository to read, if any."""
 
     scope: tuple[str, ...]
     scratch_bytes: int = 0
@@ -38,7 +38,7 @@ class Scenario(Protocol):
         ...
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
-        """Runs once and may be cancelled anywhere. Any error fails the drill. `scratch` is not started yet."""
+        """Runs the drill once; it may be canceled at any point. Any error fails it. `scratch` is not started yet."""
         ...
 
 

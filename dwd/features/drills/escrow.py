@@ -1,7 +1,7 @@
-"""Carries an escrow identity from an operator to the runner of a drill.
+"""Passes an escrow identity, the secret that decrypts a backup repository, from an operator to a drill's runner.
 
-The runner publishes a key whose private half exists only in its memory, and the identity is sealed to that. So what
-stays in control's log cannot be opened afterwards, not even with the cluster's keys.
+The runner publishes a public key and keeps the private key only in memory. The identity is encrypted to that key. The
+copy in the control group's log therefore cannot be decrypted later, even with the cluster's keys.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Tracks the faults that drills inject into the real cluster, so that any node can revert them.
 
 Invariants:
-* an injection is recorded before it is made, and forgotten only when control shows that it is gone;
-* it is made by a job that is created under the drill's lease, so a runner that lost the lease injects nothing.
+* a fault is recorded before it is injected, and its record stays until the control group shows that it is gone;
+* a fault is injected by a job created under the drill's lease, so a runner that lost the lease injects nothing.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Injection:
 
 
 def injections(dr: DrContext) -> Records[Injection]:
-    """Returns the injections, by the names of their drills."""
+    """Returns the records of injected faults, keyed by the drill's job name."""
     return dr.records(INJECTION_KIND, Injection)
 
 

@@ -159,7 +159,7 @@ class DrillKind:
         limit = asyncio.timeout(drill.spec.timeout_seconds)
         try:
             async with limit:
-                await self._guarded(drill)
+                await self._run_monitored(drill)
         except LeaseLost:
             raise
         except SafetyRefused as error:
@@ -175,7 +175,7 @@ class DrillKind:
             return broken_off(drill.report, Result.FAILED, f"{type(error).__name__}: {error}")
         return judged(drill.report)
 
-    async def _guarded(self, drill: DrillRun) -> None:
+    async def _run_monitored(self, drill: DrillRun) -> None:
         """Runs the scenario while monitoring health and disk space. The plan may be stale, so it is checked again."""
         dr, scenario = self._dr, self._scenario_of(drill.spec)
         require_space(dr.scratch, (await scenario.outline(drill.spec)).scratch_bytes)
@@ -246,7 +246,7 @@ class DrillKind:
     async def _revert_faults(self, job: RunningJob) -> bool:
         deadline = self._dr.deadline(UNDO_SECONDS)
         while self._dr.clock.monotonic() < deadline:
-            with suppress(DwError):  # the report says so if it lasts, and the janitor shows the error
+            with suppress(DwError):  # a lasting failure appears in the report and in the janitor's error
                 if await undo(self._dr, job.id):
                     return True
             await job.report(blocker="the injected faults to be reverted")

@@ -83,7 +83,7 @@ class Report:
     rto: Figure
     rpo: Figure
     client_rto: Figure | None = None
-    """The longest time in which a client completed no request. Only a failover of a region has a client."""
+    """The longest time in which a client completed no request. Only region failover drills measure it."""
     failures: tuple[str, ...] = ()
     timeline: tuple[Event, ...] = ()
     proof: tuple[Check, ...] = ()

@@ -1,4 +1,7 @@
-"""Canaries are numbered writes to a ring of keys. The newest number alone says what every key must hold."""
+"""Generates and verifies canaries, which are numbered writes to a ring of keys.
+
+The newest canary's number determines the expected content of every key.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ def content(number: int, size: int = _CANARY_BYTES) -> bytes:
 
 
 def read_ring(slots: Sequence[bytes | None]) -> tuple[int, list[int]]:
-    """Returns the newest intact canary or -1, and the slots that are not as they were right after that write."""
+    """Returns the newest intact canary's number, or -1, and the slots that differ from the state after that write."""
     claimed = ((int.from_bytes(body[:_NUMBER_BYTES]), body) for body in slots if body)
     newest = max((number for number, body in claimed if body == content(number)), default=-1)
     due = {number % SLOTS: content(number) for number in range(max(0, newest - SLOTS + 1), newest + 1)}

@@ -14,7 +14,7 @@ _COMMON = ("scenario", "rto", "rpo", "timeout")
 
 @frozen
 class ScenarioInfo:
-    """Describes a scenario. `takes` names its own arguments."""
+    """Describes a scenario. `does` summarizes it, and `takes` lists its scenario-specific arguments."""
 
     does: str
     rto: str
@@ -61,7 +61,7 @@ class DrillSpec:
 
     @property
     def live(self) -> bool:
-        """A drill acts on the real cluster only where one of its nodes or regions is named."""
+        """Whether the drill acts on the real cluster, which it does only if a node or region is specified."""
         return bool(self.node or self.region)
 
 

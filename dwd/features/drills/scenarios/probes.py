@@ -37,7 +37,7 @@ class Probes:
         return numbers
 
     async def missing(self, bucket: RemoteBucket) -> list[int]:
-        """Returns the objects that are absent. Wrong bytes fail the drill at any time."""
+        """Returns the numbers of the absent objects. Raises ValueError, which fails the drill, for incorrect data."""
         absent = []
         for number in range(len(self.acknowledged)):
             body = await self._drill.until("reads", partial(fetch, bucket, str(number)), lambda _: True)
@@ -60,7 +60,7 @@ class Probes:
 
 
 async def new_bucket(drill: DrillRun, scratch: ScratchCluster) -> str:
-    """Makes a bucket in a restored cluster, under a name that no client can have taken, and returns that."""
+    """Creates a bucket in a restored cluster, with a name that no client can have taken, and returns the name."""
     name = f"{BUCKET}-{drill.report.began_unix_ms}"
     await scratch.dwctl("bucket", "create", name)
     return name
@@ -77,7 +77,7 @@ async def fetch(bucket: RemoteBucket, key: str) -> bytes | None:
 
 
 def check_recount(drill: DrillRun, counts: Mapping[str, int]) -> None:
-    """Adds the result of the job `cluster.verify` to the proof."""
+    """Records the result of the job `cluster.verify` as one of the drill's checks."""
     evidence = "{fragments_found} of {fragments_expected} fragments of {blocks_done} blocks found, {fragments_bad} bad"
     drill.check("every block is stored with full redundancy", is_whole(counts), evidence.format_map(counts))
 

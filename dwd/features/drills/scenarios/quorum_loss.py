@@ -20,7 +20,7 @@ SETTLED, LATE = 8, 3
 
 
 class QuorumLoss:
-    """Implements `Scenario`. Its objects are small enough to live in metadata."""
+    """The scenario that loses two of three voters. Its test objects are small enough to be stored in metadata."""
 
     def __init__(self, dr: DrContext) -> None:
         self._dr = dr
