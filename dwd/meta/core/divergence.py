@@ -17,17 +17,17 @@ from dwd.base.ids import NodeId, ReplicaId
 
 @frozen
 class StateReport:
-    """A node's report about one replica at one checkpoint."""
+    """A node's report about one replica at one checkpoint. `rot` describes any corruption that its scan found."""
 
     digest: bytes = b""
-    """It is empty if no hash has been recorded for the checkpoint."""
+    """The state hash. It is empty if none has been recorded for the checkpoint."""
     rot: str = ""
     quarantined: str = ""
 
 
 @frozen
 class MemberReport:
-    """A member that stores data, and its report. The report is None if its node did not answer."""
+    """A member that stores data. `said` is its report, or None if its node did not answer."""
 
     node: NodeId
     replica: ReplicaId

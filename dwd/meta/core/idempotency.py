@@ -27,7 +27,7 @@ KEPT_MS = DAY_MS
 KEPT_MAX = 1_000_000
 """The most outcomes that one group stores."""
 FORGOTTEN_AT_ONCE = 4
-"""How many expired outcomes each new one deletes, so that their number shrinks."""
+"""How many expired outcomes are deleted whenever an outcome is stored, so that the table shrinks."""
 ANSWERED = "meta.answered_before"
 _TABLE = """
 CREATE TABLE answered (

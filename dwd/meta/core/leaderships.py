@@ -9,7 +9,7 @@ Invariants:
 * once the numbers are even, a busy shard goes to a quieter node, if needed in exchange for a quiet group. That leaves
   the numbers as even as they were.
 
-The greatest surplus goes first, along a shortest chain of groups where no single one spans it: n1 can relieve n3 only
+The largest surplus moves first, along the shortest chain of transfers. For example, n1 can relieve n3 only
 through n2 when no group has both among its voters. Source: this is balancing of unit jobs by augmenting paths (Harvey,
 Ladner, Lovász and Tamir 2006, "Semi-matchings for bipartite graphs and load balancing").
 """
@@ -30,7 +30,7 @@ RELIEF = 0.8
 
 @frozen
 class LedGroup:
-    """A group and the nodes that could lead it just as well."""
+    """A group. `fit` lists the nodes that could lead it as well as its current leader."""
 
     group: GroupId
     fit: tuple[NodeId, ...]
@@ -116,7 +116,7 @@ class _Balance:
         return []
 
     def next_relief(self) -> list[Move]:
-        """Returns a hand-over, or an exchange, that relieves a busy node; it is empty when there is none."""
+        """Returns a transfer or an exchange that reduces a busy node's load, or an empty list."""
         for source in sorted(self._takers, key=lambda n: (-self._load[n], n)):
             for group in sorted(self._movable[source].keys() & self._loads.keys()):
                 fit = self._takers.intersection(self._movable[source][group])

@@ -265,14 +265,14 @@ def _choose_leaving_voters(wanted: Desired, seen: LeaderView, surplus: int) -> l
     wrong = sorted((n for n in wrong if n != seen.leader), key=lambda n: (_is_working(n, seen), n in holding, n))
     if wanted.witnesses and not all(n in holding and _is_working(n, seen) for n in wanted.voters):
         wrong = [n for n in wrong if n not in holding or n not in wanted.witnesses]
-    turning = [n for n in wrong if n in wanted.voting]
-    return wrong[:surplus] if surplus > 0 else turning[:1]
+    switching_roles = [n for n in wrong if n in wanted.voting]
+    return wrong[:surplus] if surplus > 0 else switching_roles[:1]
 
 
 def _demote_or_remove(wanted: Desired, member: Member) -> StepChange:
     """Returns a demotion for a voter that should be a learner, so that it keeps its data, and otherwise a removal."""
-    listens = wanted.role_of(member.node) is MemberRole.LEARNER and member.role is MemberRole.VOTER
-    kind = ChangeKind.DEMOTE if listens else ChangeKind.REMOVE
+    becomes_learner = wanted.role_of(member.node) is MemberRole.LEARNER and member.role is MemberRole.VOTER
+    kind = ChangeKind.DEMOTE if becomes_learner else ChangeKind.REMOVE
     return StepChange(kind=kind, node=member.node, replica=member.replica)
 
 

@@ -71,7 +71,7 @@ def as_it_is(group: GroupId, present: Configuration) -> Pin:
     return Pin(group=group, roles={member.node: member.role for member in staying})
 
 
-# -- what operators do to it; `name` is what they call the node ----------------------------------------------------
+# Operators' changes to a pin. `name` is the node's name, for error messages.
 
 
 def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:

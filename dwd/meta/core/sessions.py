@@ -60,8 +60,8 @@ class Sessions:
             session: _Session(used, lowest, _decode(results))
             for session, used, lowest, results in tx.rows("SELECT session, used, lowest, results FROM sessions")
         }
-        forgetting = self._sessions.pop(FORGETTING, None)
-        self._last_eviction = self._last_eviction_written = 0 if forgetting is None else forgetting.used
+        eviction_row = self._sessions.pop(FORGETTING, None)
+        self._last_eviction = self._last_eviction_written = 0 if eviction_row is None else eviction_row.used
 
     def register(self, session: int, index: LogIndex, *, known: int = 0) -> None:
         """Registers a session, idempotently. Evicts idle sessions and, at the limit, the least recently used.

@@ -46,7 +46,7 @@ class NodeStanding(IntEnum):
 class BucketState(IntEnum):
     ACTIVE = 0
     DELETING = 1
-    """Shards are being sealed and checked for emptiness; refuses writes, may become ACTIVE again."""
+    """The shards are checking that the bucket is empty. It rejects writes, and may become ACTIVE again."""
 
 
 class Encryption(IntEnum):
@@ -220,7 +220,7 @@ class AccessKeyRow:
     access_key: str
     user: str
     sealed_secret: bytes = field(repr=False)
-    """Encrypted with the cluster keyring by whoever created the key; context: the access key id."""
+    """The secret, encrypted with the cluster keyring by the key's creator. The context is the access key ID."""
     standing: Standing
     created: Stamp
 
@@ -258,6 +258,8 @@ class SealedBox:
 
 @frozen
 class BoxChange:
+    """Replaces the ciphertext `old` of a stored secret with `new`."""
+
     kind: BoxKind
     name: str
     old: bytes = field(repr=False)
@@ -353,7 +355,7 @@ def shard_key(bucket: str, key: str) -> bytes:
     return bucket.encode() + b"\0" + key.encode()
 
 
-# API tokens as values: what a token may do, and where.
+# API tokens, with their roles and scopes.
 
 
 class TokenRole(IntEnum):
@@ -409,7 +411,7 @@ class ApiTokenRow:
     created_by: str
 
 
-# Other S3 servers as the control group knows them, and where the keys for them come from.
+# External S3 servers and the sources of their credentials.
 
 
 class KeySource(IntEnum):

@@ -60,7 +60,7 @@ class ShardMap:
         )
 
     def require(self, group: GroupId) -> tuple[bytes, bytes]:
-        """Returns the shard keys [start, end) of a shard. Raises NotFound, which says so if the shard was replaced."""
+        """Returns a shard's key range [start, end). Raises NotFound, whose message says if the shard was replaced."""
         span = self.span_of(group)
         if span is None:
             message = f"shard {group} was split or merged" if self.has_replaced(group) else f"there is no shard {group}"

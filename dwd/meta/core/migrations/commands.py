@@ -9,7 +9,7 @@ from dwd.base.ids import LogIndex
 from dwd.meta.core.query import Query
 
 VERSION = 18
-"""From this version on groups keep a migration history, and their tables change by migrations alone."""
+"""From this version on, groups keep a migration history, and only migrations change their schema."""
 BY_FOUNDING = "dwd init"
 """The requester recorded for migrations that were applied when the cluster was created."""
 BATCH_ROWS_MAX = 10_000
@@ -93,6 +93,8 @@ class LedgerRow:
 
 @frozen
 class Ledger:
+    """A group's active version and migration history."""
+
     version: int
     index: LogIndex
     """The group's applied log index at the time of the read."""

@@ -55,7 +55,7 @@ class Migration:
     """The tables whose rows or columns `forward` changes. The group does nothing else for as long as that takes."""
     walk: Walk | None = None
     walk_back: Walk | None = None
-    """It restores what `walk` changed in place. Where `backward` drops all that `walk` made, none is needed."""
+    """The backfill that restores what `walk` changed in place. It is unneeded if `backward` drops all of its output."""
     backward: tuple[LiteralString, ...] = ()
     irreversible: str = ""
     description: Description = field(init=False)

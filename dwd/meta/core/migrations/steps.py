@@ -37,12 +37,14 @@ def ascend(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at
     """
     if waiting := backfill.due(migrations, applied_table.rows(tx), backward=False):
         raise backfill.unfinished(waiting[0])
-    follows_a_walk = False  # which may yet fill a table that is empty now
+    follows_backfill = False  # which may yet fill a table that is empty now
     with tx.tentatively():
         for migration in _select_migrations(tx, migrations, version):
             _run_forward(tx, migration)
-            walks = migration.walk is not None and (follows_a_walk or applied_table.has_rows(tx, migration.walk.table))
-            follows_a_walk |= walks
+            walks = migration.walk is not None and (
+                follows_backfill or applied_table.has_rows(tx, migration.walk.table)
+            )
+            follows_backfill |= walks
             row = LedgerRow(
                 number=migration.number,
                 name=migration.name,
@@ -109,9 +111,9 @@ def _roll_back_on_failure(tx: Tx, migration: Migration) -> Iterator[None]:
 
 
 class Stepper:
-    """Decides which command takes a group closer to a version. The job follows it, and so does a dry run on a copy.
+    """Chooses the commands that upgrade or downgrade a group to `target`, for the job and for a dry run on a copy.
 
-    It leads up or down to `target`, and keeps only the size of the next batch.
+    Its only state is the size of the next batch.
     """
 
     def __init__(self, known: Versions, target: int, *, batch_rows: int, by: str = "") -> None:

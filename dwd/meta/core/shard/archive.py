@@ -39,7 +39,7 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
         return Receipt(index=at.index, stamp=at.stamp)
     if command.until_unix_ms:
         shard.tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (*row, command.until_unix_ms))
-    else:  # the move may just have put a deferred one in its place
+    else:  # the move may just have replaced this row with a deferred move
         shard.tx.run(f"DELETE FROM restores WHERE {_ROW} AND until = ?", (*row, until))
     return Receipt(index=at.index, stamp=at.stamp, count=1)
 
@@ -64,5 +64,5 @@ def _list_due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
 def _count_scheme_use(reader: Reader, query: GetSchemeUse) -> SchemeUse:
     """Counts the blocks that use a scheme. This is cheap: `blocks` has running totals, and `gc` is small."""
     held = reader.row("SELECT coalesce(sum(blocks), 0) FROM bucket_blocks WHERE profile = ?", (query.scheme,))
-    given_up = reader.row("SELECT count(*) FROM gc WHERE profile = ?", (query.scheme,))
-    return SchemeUse(blocks=(held or (0,))[0], given_up=(given_up or (0,))[0])
+    garbage = reader.row("SELECT count(*) FROM gc WHERE profile = ?", (query.scheme,))
+    return SchemeUse(blocks=(held or (0,))[0], given_up=(garbage or (0,))[0])

@@ -142,7 +142,7 @@ def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, st
 
 
 def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -> None:
-    """Writes the row of a block that takes over the name, references and class of a member. It passed `check_new`."""
+    """Inserts a block that takes over a bundle member's name, references and class. Call `check_new` first."""
     name, stored = left.member.block, replace(stored, plain=left.member.plain, packing=left.member.packing)
     shard.tx.run(_INSERT, _encode_row(stored, left.refs, left.bucket, left.key, name))
     shard.tx.run("INSERT INTO renamed VALUES (?, ?)", (name, stored.block))

@@ -22,7 +22,7 @@ def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
     row = shard.tx.row("SELECT objects, uploads FROM buckets WHERE bucket = ?", (command.bucket,))
     objects, uploads = (0, 0) if row is None else row
     if bucket_configs.era_of(shard, command.bucket):
-        objects = max(objects, 1)  # one may have been chosen that this region has not heard of
+        objects = max(objects, 1)  # Paxos may have chosen a write that this region has not learned
     shared = bool(shard.region_for(command.bucket))
     unsent = shared and feed.has_unsent_deletions(shard.tx, command.bucket)
     contested = shared and shard.tx.row("SELECT 1 FROM displaced WHERE bucket = ?", (command.bucket,)) is not None

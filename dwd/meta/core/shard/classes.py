@@ -66,7 +66,7 @@ def note(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = F
 
 
 def pass_on(tx: Tx, old: BlockId, new: BlockId) -> None:
-    """Replaces `old` with `new`. It stays due, because it may have been re-encoded before its class was known."""
+    """Moves the class from `old` to `new`. A pending transition remains, as the re-encoding may predate the class."""
     tx.run("UPDATE block_classes SET block = ? WHERE block = ?", (new, old))
 
 

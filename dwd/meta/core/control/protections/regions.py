@@ -133,7 +133,7 @@ def show(control: Control, name: str, at: At, *, record: bool = True) -> None:
     if stored.write(control, name, after, at):
         # The note of the object lock could replace one that has a default retention, and has not arrived yet.
         share_documents(control, name, [VERSIONING], at)
-    # The region that placed a hold for all buckets may not know these labels. They stay for as long as it does.
+    # The region that placed a hold for all buckets may not know these labels. They last as long as the hold.
     held_classes = {hold.data_class for hold in after.holds if hold.everywhere and hold not in before.holds}
     if labels := entries(
         Classification(labels=tuple(label for label in after.labels if label.data_class in held_classes))

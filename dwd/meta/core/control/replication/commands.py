@@ -15,8 +15,10 @@ MERGE_BUCKETS_VERSION = 19
 
 @frozen
 class LearnCharter:
-    """Stores a decided federation config, unless a later one is stored. The first one creates accounts for the users,
-    keys and buckets, except in a witness region. Refused: Conflict federation.other.
+    """Stores a decided federation config, unless a later revision is stored.
+
+    The first config starts the replication of users, keys and buckets, except in a witness region. Fails with Conflict
+    federation.other.
     """
 
     federation: str
@@ -77,8 +79,9 @@ class Account:
 
 @frozen
 class MergeAccount:
-    """Merges an account, and updates the rows to match where possible. Refused: InvalidArgument; Busy
-    meta.keyring_stale; Conflict federation.no_accounts.
+    """Merges the replicated state of a user, key or bucket, and updates the local rows to match where possible.
+
+    Fails with InvalidArgument, Busy meta.keyring_stale or Conflict federation.no_accounts.
     """
 
     account: Account
@@ -98,8 +101,9 @@ class ReviveBucket:
 
 @frozen
 class MergeBuckets:
-    """Makes the bucket `identity` a part of the bucket `into` of the same name, whose owner and settings stay.
-    Refused: Conflict geo.no_clash.
+    """Merges the bucket `identity` into the bucket `into` of the same name, which keeps its owner and settings.
+
+    Fails with Conflict geo.no_clash.
     """
 
     name: str
@@ -119,7 +123,7 @@ class AccountsAnswer:
 
 @frozen
 class ListAccounts(Query[AccountsAnswer]):
-    """Asks for accounts that changed after a position: either the revocations, or the others."""
+    """Lists the accounts that changed after `after`: only revoked accounts if `revoked`, otherwise only the rest."""
 
     after: Stamp
     revoked: bool

@@ -40,7 +40,10 @@ def begin(control: Control, own: RegionId, at: At) -> None:
 
 
 def implied_by(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
-    """Returns a command's side effects. Deleting a user deletes all keys under that name, even a namesake's."""
+    """Returns the commands that `command` implies.
+
+    Deleting a user deletes all keys under that name, even those of another user with the same name.
+    """
     if not isinstance(command, commands.DeleteUser) or not accounts.are_shared(control.tx):
         return []
     keys = control.tx.rows("SELECT access_key FROM access_keys WHERE user = ? ORDER BY 1", (command.name,))
@@ -126,7 +129,7 @@ def _record_new_user(control: Control, name: str, at: At) -> None:
 def _record_new_key(control: Control, name: str, at: At) -> None:
     ((user, standing),) = control.tx.rows("SELECT user, standing FROM access_keys WHERE access_key = ?", (name,))
     if not accounts.find(control.tx, AccountKind.USER, user).notes.values(BORN):
-        _record_new_user(control, user, at)  # a deleted one, whose row stayed for the sake of its buckets
+        _record_new_user(control, user, at)  # a deleted user, whose row remains because it owns buckets
     birth = min(note.dot for note in accounts.find(control.tx, AccountKind.USER, user).notes.kept if note.name == BORN)
     _edit(
         control,

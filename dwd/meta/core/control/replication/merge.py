@@ -197,7 +197,7 @@ def show_bucket(control: Control, bucket: Account, at: At) -> None:
 def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
     """Applies MergeBuckets, which joins two buckets that different regions created under the same name.
 
-    One bucket's account is closed with a note of the other's identity. Each region that has that bucket then
+    One bucket's account is closed, and records the other's identity. Each region that has that bucket then
     switches to the other identity, and its shards offer all objects again. No object row changes.
 
     Raises the command's errors before the first write.
@@ -237,7 +237,7 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
 
 
 def _collect_inherited_settings(ending: Notes, staying: Notes) -> dict[str, str | None]:
-    """Returns the settings that can never be removed, where the staying bucket lacks them. Enabled versioning wins."""
+    """Returns the irreversible settings that `staying` must inherit from `ending`. Enabled versioning wins."""
     changes: dict[str, str | None] = {}
     for note in (_VERSIONING, _OBJECT_LOCK):
         theirs, own = ending.values(note)[-1:], staying.values(note)[-1:]

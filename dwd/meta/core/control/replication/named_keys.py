@@ -4,10 +4,10 @@
     disabled          "yes"; this wins over a concurrent enabling
     disabled:REGION   "yes" if the key was disabled there before it was shared; enabling removes it
 
-The account has the kind of a user, and a name that no user can have. A region below version 20 only passes it on.
+This state replicates as a user account with a name that no user can have. A region below version 20 only forwards it.
 
-Invariants: no region generates a key that it knows another to keep in Vault, because that would bypass Vault.
-Beginning to share changes the state of no key, because earlier keys with one name may be unrelated.
+Invariants: no region generates a key that it knows another region keeps in Vault, because that bypasses Vault.
+Starting replication never changes a key's state, because earlier keys with one name may be unrelated.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def is_replica(account: Account, region: int) -> bool:
 
 
 def list_accounts(reader: Reader) -> list[Account]:
-    """Returns the account of every key that any region has. A key that was never shared has no notes."""
+    """Returns the replicated state of every key in any region. It is empty for a key that was never shared."""
     if not are_shared(reader):
         return []
     shared = reader.rows("SELECT name FROM accounts WHERE kind = ? AND name GLOB ?", (AccountKind.USER, PREFIX + "*"))
@@ -50,7 +50,7 @@ def list_accounts(reader: Reader) -> list[Account]:
 
 
 def list_pending(reader: Reader) -> list[Account]:
-    """Returns the accounts that `reconcile` has not completed here, such as those from before version 20."""
+    """Returns the replicated keys that `reconcile` has not completed here, such as those from before version 20."""
     return [account for account in list_accounts(reader) if not account.notes.values(_name_own_note(reader))]
 
 
@@ -72,7 +72,7 @@ def share_state(control: Control, name: str, standing: Standing, at: At) -> None
 
 
 def reconcile(control: Control, name: str, at: At, *, new_box: bytes = b"", is_new: bool = False) -> None:
-    """Makes the key's row and its account agree. A missing key is created with the material in `new_box`.
+    """Synchronizes the key's row with its replicated state. A missing key is created from the material in `new_box`.
 
     Such a key, or one that `is_new`, starts disabled if it is disabled in any region.
     """

@@ -100,7 +100,7 @@ def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
 
 
 def forget(control: Control, scope: Scope) -> None:
-    """Removes the overrides of a deleted node or bucket. The next bucket of that name inherits only frameworks."""
+    """Removes a deleted node's or bucket's overrides. A new bucket of that name inherits only compliance frameworks."""
     if not has_version(control.tx, VERSION):
         return
     suffix = scope.suffix(scope.level)

@@ -22,6 +22,8 @@ class Dimension(IntEnum):
 
 @frozen
 class TallyCause:
+    """The bad count that is attributed to one node, bucket or error code."""
+
     dimension: Dimension
     name: str
     bad: int
@@ -48,9 +50,9 @@ class TallyCell:
 
 @frozen
 class AddTallies:
-    """Adds a batch. A stream numbers its batches from 1 on, and sends them in that order.
+    """Adds a batch of SLO counts. A stream numbers its batches from 1, and sends them in that order.
 
-    Receipt.existed: the batch was added before, and nothing changed. Refused: InvalidArgument.
+    Receipt.existed means that the batch was already added, and nothing changed. Fails with InvalidArgument.
     """
 
     stream: str
@@ -60,7 +62,7 @@ class AddTallies:
 
 @frozen
 class TallySpan:
-    """The rows of one width that begin at `start` or later, and before `end`."""
+    """Selects the rows that each cover `width` seconds and begin in [start, end)."""
 
     width: int
     start: int

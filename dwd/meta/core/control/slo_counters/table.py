@@ -112,7 +112,7 @@ def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
         tx.run(f"DELETE FROM tally_streams WHERE stream IN ({oldest})", (STREAMS_MAX,))
     now = stamp_ms(at.stamp) // 1000 // MINUTE * MINUTE
     for cell in command.cells:
-        # Counts of a clock that is ahead would lie in no window until their time has come.
+        # Counts from a fast clock would otherwise be missing from every window until their start time.
         _add(tx, cell if cell.start <= now + MINUTE else replace(cell, start=now))
     return Receipt(index=at.index, stamp=at.stamp)
 

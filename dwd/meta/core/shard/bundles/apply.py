@@ -1,4 +1,4 @@
-"""Adds small objects to bundles. Each joins with its own PutObject, in any order or never, or by MoveMembers."""
+"""Adds small objects to bundles, through MoveMembers or their own PutObject. Puts may arrive in any order, or never."""
 
 from __future__ import annotations
 

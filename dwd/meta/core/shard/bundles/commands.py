@@ -20,10 +20,11 @@ The object then needs a block of its own.
 
 @frozen
 class MoveMembers:
-    """Moves these members to the new block `stored`, whose fragments record `key` as their owner.
+    """Moves bundle members to the new block `stored`, whose fragments record `key` as their owner.
 
-    Members that are gone meanwhile are left out. One that fills the block becomes an ordinary block. Receipt.count says
-    how many moved. Refused: NotFound meta.no_such_block where all are gone; Conflict as for any new block.
+    Members that were deleted meanwhile are skipped. A member that fills the block becomes an ordinary block.
+    Receipt.count is the number moved. Fails with NotFound meta.no_such_block if all were deleted, or with Conflict as
+    for any new block.
     """
 
     bucket: str
@@ -39,7 +40,7 @@ class MoveMembers:
 
 @frozen
 class OwnedMember:
-    """A member, the key that stored it, and the storage class for which it is to leave its bundle, if any."""
+    """A bundle member, the key that stored it, and the storage class that it is moving to, if any."""
 
     member: BundleMember
     key: str
@@ -77,9 +78,9 @@ class NextDueBundle(ShardQuery[BundleAnswer]):
 
     after: BlockId
     bucket: str = ""
-    """Asks instead for one of this bucket that has any dead byte. That raises Busy while a split is being trimmed."""
+    """If set, finds a bundle of this bucket with any deleted bytes instead. Raises Busy while a split is trimmed."""
     thorough: bool = False
-    """Asks instead for one of which an eighth is dead. No index has those, so it searches only the next page."""
+    """If set, finds a bundle that is at least 1/8 deleted instead. Lacking an index, it searches only the next page."""
 
 
 @frozen

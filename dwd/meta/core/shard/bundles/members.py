@@ -3,7 +3,7 @@
 Invariants:
 * extents name a member as they name a block, and its name and bytes never change: moving it rewrites no object;
 * `live` of a bundle is the sum of its members' lengths. While that is above 0 it holds the one reference to its block;
-* a bundle that was given up is remembered until it is too old to be named, so that no late put brings it back;
+* a bundle that was released keeps a tombstone until it is too old to reference, so that no late put brings it back;
 * a bucket's usage counts members and not their bundles: deleted members use no quota.
 """
 
@@ -38,7 +38,7 @@ def new_name(bundle: BlockId, at: At) -> BlockId:
 
 
 def is_name(name: BlockId) -> bool:
-    """Returns whether it is the name of a member, and not the id of a block."""
+    """Returns whether `name` identifies a bundle member rather than a block."""
     return name.startswith(_MARK)
 
 

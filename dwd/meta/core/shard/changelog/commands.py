@@ -74,7 +74,7 @@ class ImagesAnswer:
     images: tuple[VersionImage, ...]
     more: bool
     last_number: int = 0
-    """The place of the last image among the changes of its command."""
+    """The index of the last image among the changes that its command made."""
 
 
 @frozen

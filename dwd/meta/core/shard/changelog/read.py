@@ -145,7 +145,7 @@ def _image(reader: Reader, row: Row) -> VersionImage:
         stamp=stamp,
         content=content,
         versioned=bool(versioned),
-        inline=inline[0] if inline else None,  # lost bytes make it unsaved, and spare the rest of the page
+        inline=inline[0] if inline else None,  # lost data fails only this version's backup, not the whole page
         blocks=tuple(read_objects.place(reader, blocks, 0, 0, b"")) if blocks else (),
         manifest=manifest or 0,
     )
