@@ -258,8 +258,6 @@ class SealedBox:
 
 @frozen
 class BoxChange:
-    """Replaces the ciphertext `old` of a stored secret with `new`."""
-
     kind: BoxKind
     name: str
     old: bytes = field(repr=False)

@@ -2,8 +2,8 @@
 
 Ids that must be unique (uploads, block lists) are chosen at random by the proposer.
 
-`bucket_epoch` is the bucket's epoch as the proposer read it in the control group: a shard that was told of a
-newer one refuses (Conflict meta.bucket_stale, retryable after a fresh look), a sealed one with Busy meta.bucket_sealed.
+`bucket_epoch` is the bucket's epoch as the proposer read it in the control group. A shard that knows a newer epoch
+raises Conflict meta.bucket_stale (reread and retry). A bucket that is being deleted gives Busy meta.bucket_sealed.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class Precondition:
 
 @frozen
 class Imported:
-    """Makes a write the version with this stamp, instead of the latest. Needs control group version IMPORT_VERSION.
+    """Stores a write as the version with this stamp, not as the latest. Needs control group version IMPORT_VERSION.
 
     Refused: InvalidArgument; Conflict objects.precondition_failed; PermissionDenied objects.locked; Unavailable
     meta.clock_behind.
@@ -83,7 +83,7 @@ class PutObject:
     etag: str
     headers: bytes = b""
     checksum: str = ""
-    """Both are opaque here. The headers take at most HEADERS_BYTES_MAX."""
+    """`headers` and `checksum` are opaque here. The headers take at most HEADERS_BYTES_MAX."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[StoredBlock, ...] = ()
     staged: int = 0
@@ -472,7 +472,7 @@ class DeleteVersions:
     versions: tuple[NamedVersion, ...]
 
 
-# Commands that name bytes which are stored already.
+# Commands that reference data that is already stored.
 
 
 @frozen
@@ -494,7 +494,7 @@ class SharePart:
     source_key: str
     source_version: int
     source_seen: LogIndex
-    """When the source's row had changed last, as the caller read it."""
+    """The source's ObjectRow.changed, as the proposer read it."""
     offset: int
 
 

@@ -1,8 +1,8 @@
-"""Moves between storage classes that are repeated once, because a backup's hold may have shared their blocks.
+"""Schedules one repeat of a storage class change whose blocks a backup's changelog may have shared.
 
-Such a version has a row in `restores`, whose `until` is the negated stamp of the move. The row is due when the holds
-have given up all that was deleted before that stamp. The version then goes to its class as at the end of a restore.
-Releases before VERSION take such a row for a restore that is over, and remove it.
+The version gets a row in `restores`, whose `until` is the negated stamp of the move. The row is due once the changelog
+has released all data deleted before that stamp. The version then moves to its class, as at the end of a restore.
+Releases before VERSION treat the row as an expired restore, and remove it.
 """
 
 from __future__ import annotations
@@ -29,5 +29,5 @@ def due_above(reader: Reader) -> int:
 
 
 def _is_releasing(reader: Reader) -> bool:
-    """Returns whether a manifest that was given up still refers to its blocks."""
+    """Returns whether a deleted manifest still references its blocks."""
     return reader.row("SELECT 1 FROM drains WHERE kind = ? LIMIT 1", (DrainKind.MANIFEST,)) is not None

@@ -35,7 +35,7 @@ class DrainKind(IntEnum):
     CLASS = 4
     """The blocks of a manifest get the storage class of their object; nothing is deleted."""
     CLAIM = 5
-    """A manifest or an upload went to the sibling of a split: its blocks are claimed, and then it is given up."""
+    """A manifest or upload that a split gave to the sibling shard. It is deleted after its blocks are claimed."""
 
 
 def queue(shard: Shard, kind: DrainKind, target: Value) -> None:

@@ -41,7 +41,7 @@ def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -
     if candidate.newer:
         return _delete(shard, bucket, key, version, at)
     if version.stored and _has_newer(shard, bucket, key, version, 1):
-        return False  # another version has taken its place: it is to age as what it is now
+        return False  # it was superseded, and must now age as a noncurrent version
     if version.marker:
         return not versions.has_older(shard.tx, bucket, key, version) and _delete(shard, bucket, key, version, at)
     if command.versioning is Versioning.OFF:

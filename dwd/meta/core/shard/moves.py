@@ -1,7 +1,7 @@
 """Changes the storage class of versions. Their metadata changes at once, and their blocks move later.
 
-Invariant: a block that several objects name keeps its class; when one of them is restored, it gets the standard class
-for good. So no object is stored worse than its own class says, whatever becomes of a copy that shares its blocks.
+Invariant: a block that several objects share keeps its class. If one of them is restored, the block permanently gets
+the standard class. So no object is stored worse than its class promises, whatever happens to its copies.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def move(
 def _reclass(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
     """Sets the class of the content's blocks, and returns whether all are known to have it.
 
-    A manifest is only queued, so only later commands find that out for its blocks.
+    A manifest gives False: it is only queued here, and later commands update its blocks.
     """
     if content.blocks is not None:
         return references.reclass(shard, extents.names(content.blocks), storage_class, shared=shared)

@@ -42,15 +42,15 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     objects.judge(command.precondition, old)
     quotas.check(shard, command.bucket, key, command.size, old, command.versioning, command.room)
 
-    named: bytes | None = None
+    encoded_extents: bytes | None = None
     if member is not None:
-        named = bundles.join(shard, command, member, at, first=first)
+        encoded_extents = bundles.join(shard, command, member, at, first=first)
     elif staged is not None:
         lists.append(shard, staged, command.blocks, at, hold=True, storage_class=command.storage_class)
         lists.make_manifest(shard, ((0, staged.list, command.size),))
     elif command.blocks:
         blocks.add(shard, command.blocks, command.bucket, key, command.storage_class)
-        named = extents.encode_whole(command.blocks)
+        encoded_extents = extents.encode_whole(command.blocks)
     new = objects.NewObject(
         size=command.size,
         etag=command.etag,
@@ -59,7 +59,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
         part_count=command.part_count,
         sealing=command.sealing,
         inline=command.inline,
-        blocks=named,
+        blocks=encoded_extents,
         manifest=None if staged is None else staged.list,
     )
     name = keep(shard, command, new, old, at)
@@ -134,7 +134,7 @@ def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Prese
         name = versions.write_marker(shard, command.bucket, key, old, at, versioning=command.versioning)
     elif old is not None:
         objects.remove(shard, command.bucket, key, old, at)
-    else:  # a restore may still be about to bring it
+    else:  # a running restore may be about to create the key
         shard.trackers.touch(command.bucket, key, NULL_VERSION, deleted=True)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=name)
 

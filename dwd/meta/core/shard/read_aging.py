@@ -108,25 +108,25 @@ class _NewerVersions:
 
 def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
     limit, after = page_limit(query.limit), query.after_key.encode()
-    front = _NewerVersions(after)
+    newer = _NewerVersions(after)
     if query.after_stamp:
         nearest = list(reader.rows(_IN_FRONT, (query.bucket, after, query.after_stamp, FRONT_MAX)))
         for stamp, marker in reversed(nearest):
-            front.pass_by(stamp, marker=bool(marker))
+            newer.pass_by(stamp, marker=bool(marker))
     aged: list[AgedVersion] = []
     size = 0
     rows = _read_versions(reader, query)
     for scanned, row in enumerate(rows):
-        if row[1] != front.key:
-            front = _NewerVersions(row[1])
-        if (front.stamp or row[_STAMP]) < query.before:
-            aged.append(_describe_version(reader, row, front))
+        if row[1] != newer.key:
+            newer = _NewerVersions(row[1])
+        if (newer.stamp or row[_STAMP]) < query.before:
+            aged.append(_describe_version(reader, row, newer))
             size += objects.listed_bytes(row)
-        front.pass_by(row[_STAMP], marker=bool(row[_MARKER]))
+        newer.pass_by(row[_STAMP], marker=bool(row[_MARKER]))
         if len(aged) == limit or size > PAGE_BYTES_MAX:
-            return _truncate_page(aged, scanned + 1, front)
+            return _truncate_page(aged, scanned + 1, newer)
     if len(rows) == VERSIONS_SCANNED:
-        return _truncate_page(aged, len(rows), front)
+        return _truncate_page(aged, len(rows), newer)
     return AgedAnswer(versions=tuple(aged), scanned=len(rows), more=False)
 
 

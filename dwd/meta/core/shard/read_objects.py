@@ -341,7 +341,7 @@ class _Page:
             return False
         entry = objects.version_row(row, latest=latest)
         self._versions.append(entry)
-        self._next = (entry.key, entry.modified)  # not "null": another version may be called so by then
+        self._next = (entry.key, entry.modified)  # not "null": another version may have that ID by then
         self._size += objects.listed_bytes(row)
         return True
 

@@ -81,18 +81,18 @@ def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
 
 
 def is_own(shard: Shard, name: BlockId) -> bool:
-    """Returns whether the name has its row here. While the shard trims, call `disown` first."""
+    """Returns whether this shard owns the block. While a split is being trimmed, call `disown` first."""
     return bool(members.find(shard.tx, name) or blocks.find_named(shard.tx, name))
 
 
 def disown(shard: Shard, name: BlockId) -> None:
-    """Converts a leftover row of a split into a foreign name, if it belongs to the sibling shard."""
+    """Replaces the row of a block that a split gave to the sibling shard with a cross-shard reference."""
     if foreign_row := take_out(shard, name):
         foreign.keep(shard.tx, foreign_row)
 
 
 def take_out(shard: Shard, name: BlockId) -> foreign.ForeignRow | None:
-    """Removes the name's row if it is the sibling's, and returns the foreign name that has to take its place."""
+    """Removes a block's row if the sibling shard owns it. Returns the cross-shard reference that must replace it."""
     if not shard.trims():
         return None
     member = members.find(shard.tx, name)

@@ -58,7 +58,7 @@ def release(shard: Shard, bucket: str, key: bytes, decree: Decree) -> bool:
 
 
 def forget_draft(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
-    """Removes the event of a draft that is given up. With the last draft, a replicated write stops waiting."""
+    """Removes a discarded draft's event. After the key's last draft, it emits any delayed replicated event."""
     if not schema.exists(shard.tx):
         return
     shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 0 AND dot = ?", (bucket, key, dot))

@@ -66,7 +66,7 @@ class Outbox:
             owner, rules, exact_names = self._subscriptions.get(bucket) or self._load(bucket)
             if not exact_names:
                 if by_lifecycle and event is Event.DELETED and change.version != CURRENT:
-                    continue  # neither 1.1 nor AWS tells the expiry of an old version as a removal
+                    continue  # neither 1.1 nor AWS reports the expiry of an old version as a removal
             elif by_lifecycle:
                 event = _BY_LIFECYCLE[event]
             elif event in _CREATIONS:

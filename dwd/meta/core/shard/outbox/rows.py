@@ -59,5 +59,5 @@ def decode_details(text: str) -> Details:
 
 
 def creation(version: int, size: int, etag: str, part_count: int) -> ObjectChange:
-    """Returns the change for a new object. The recorder renames it where the request was a copy or a form."""
+    """Returns the change for a new object. `Outbox.record` adjusts its event type for a copy or a POST upload."""
     return ObjectChange(Event.COMPLETED if part_count else Event.PUT, version, size, etag)

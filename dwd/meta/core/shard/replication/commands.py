@@ -53,8 +53,9 @@ class ShareBucket:
     Other regions can seed new peers, so those get only the entries that this region has not sent yet.
     """
     added: tuple[RegionId, ...] = ()
-    """Peers that may have left and dropped their copies. From DROP_COPIES_VERSION on, a new feed offers them also what
-    they had sent themselves.
+    """Peers that may have left and dropped their copies.
+
+    From DROP_COPIES_VERSION on, a new feed also offers them the entries that they sent themselves.
     """
 
 
@@ -88,7 +89,7 @@ class Copy:
     slot: Slot
     changed: Stamp
     withdrawn: bool = False
-    """Drops it even if a region lacks it, unless it is locked. Its tombstone loses against every write."""
+    """Drops the copy even if another region lacks it, unless it is locked. Its tombstone loses to every write."""
     lost_to: Stamp = NO_DOT
     """If set, a withdrawn object is kept as a conflict record that lost to this write."""
 
@@ -147,7 +148,7 @@ class StageRemote:
 class MergeRemote:
     """Merges another region's state of one version. The data is `inline`, one `block`, or was staged.
 
-    Receipt.existed: the content was not needed, and nothing names `block`. Receipt.more: a conflict was recorded.
+    Receipt.existed means that the content and `block` went unused. Receipt.more means that a conflict was recorded.
     Refused: Busy geo.content_needed; Unavailable geo.clock_ahead, geo.settings_behind; Conflict geo.maybe_deleted,
     geo.stamp_taken; PermissionDenied objects.locked, meta.quota_exceeded; InvalidArgument.
     """

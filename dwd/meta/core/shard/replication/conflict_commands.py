@@ -18,7 +18,7 @@ DECISIONS_MAX = 500
 """The most decisions that a shard remembers for each bucket."""
 LOSER_DELETED_VERSION = 19
 REPLACEMENTS_VERSION = 19
-"""From this version on, a region keeps each side of a conflict until it has what a decision made of that side."""
+"""From this version on, a region keeps each side of a conflict until it receives that side's replacement."""
 KEEP_EDITS_VERSION = 19
 """From this version on, edits of tags and access survive a concurrent resolution write."""
 
@@ -74,7 +74,7 @@ class ConflictRecord:
 
 @frozen
 class ConflictDecision:
-    """Who closed a record, and how."""
+    """Who resolved a conflict, and how."""
 
     key: str
     dot: Stamp
@@ -157,7 +157,7 @@ class ConflictCountsAnswer:
 
 @frozen
 class CountConflicts(ShardQuery[ConflictCountsAnswer]):
-    """Asks which buckets have open records, and how many."""
+    """Asks for the number of unresolved conflicts in each bucket."""
 
 
 @frozen
@@ -167,7 +167,7 @@ class DecisionsAnswer:
 
 @frozen
 class GetDecisions(ShardQuery[DecisionsAnswer]):
-    """Asks for the decisions that the shard remembers of a bucket."""
+    """Asks for the shard's retained history of a bucket's resolved conflicts."""
 
     bucket: str
 

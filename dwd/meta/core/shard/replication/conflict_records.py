@@ -1,7 +1,8 @@
-"""Stores the writes and deletions that lost a conflict, as conflict records and traces (`dwd.base.crdt.resolutions`).
+"""Stores the writes and deletions that lost a conflict (`dwd.base.crdt.resolutions`).
 
-Both use the slot `displaced_name(dot)`. A trace is a tombstone from the start. A closed record is a tombstone
-with its own dot, and still shows what the record's writer had seen.
+A losing write becomes a conflict record. A losing deletion becomes a trace, which is a tombstone from the start. Both
+use the slot `displaced_name(dot)`. A closed record is a tombstone with its own dot, and still shows what the record's
+writer had seen.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def give_way(
     Returns the version ID under which to keep the losing data, or 0 if it need not be kept.
     """
     if found is not None and not found.marker:
-        # The arbiter has made the same record of a winner that it put aside. That may lack edits, or never arrive.
+        # The resolving region also recorded the winner that it replaced, but that may lack edits or never arrive.
         is_put_aside = resolutions.puts_aside(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
         is_kept = displaces(there, here) or is_put_aside
         return record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
@@ -59,7 +60,7 @@ def record(shard: Shard, bucket: str, key: str, loser: Register, winner: Registe
 
 
 def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> bool:
-    """Returns whether a client wrote over what the register holds, or deleted it, and lost in turn."""
+    """Returns whether a client overwrote or deleted this write, with a change that also lost a conflict."""
     return any(_find_successors(reader, bucket, key, register))
 
 

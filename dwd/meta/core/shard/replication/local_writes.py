@@ -70,7 +70,7 @@ def edited(
     slot = Slot(key=key.decode(), name=name)
     old = entries.find(shard.tx, bucket, slot) if shard.region_for(bucket) else None
     if old is None:
-        return  # no other region has the version: it travels as it is once it is adopted
+        return  # no other region has the version: AdoptVersions will replicate its current state
     old_values, new_values = version_notes.values_of(*before), version_notes.values_of(*after)
     changes = {
         note: new_values.get(note)

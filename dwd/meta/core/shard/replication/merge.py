@@ -46,7 +46,7 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
     if local is None and remote.deleted and remote.dot <= horizon:
-        # It has nothing to delete. Taking it up again would send it round the regions for ever.
+        # The tombstone deletes nothing. Storing it again would circulate it between regions forever.
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if local is None and not remote.deleted and command.vouched < horizon:
         raise maybe_deleted()
