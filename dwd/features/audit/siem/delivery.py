@@ -142,7 +142,7 @@ def _try_handshake(tls: ssl.SSLObject) -> bool:
 
 
 async def with_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
-    """Moves a sink to its vendor's port, unless only its present port is open. A replaced sink keeps its port."""
+    """Returns the sink with its vendor's port, unless only its current port is open. A replaced sink keeps its port."""
     moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
     if old and old.endpoint in {sink.endpoint, moved.endpoint}:
         return replace(sink, endpoint=old.endpoint)

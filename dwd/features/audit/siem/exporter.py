@@ -106,7 +106,7 @@ class SiemExporter:
             while route.due <= self._clock.monotonic() < began + ROUND_SECONDS:
                 if not await self._send_batch(route):
                     break
-                await asyncio.sleep(0)  # a sink that takes none of the records makes no step wait
+                await asyncio.sleep(0)  # nothing else yields if the sink filters out every record
         except DwError as error:
             self._fail(route, f"this node cannot send: {error.message}")
         if route.cursor != route.kept.value.cursor and self._clock.monotonic() >= route.saved + SAVE_SECONDS:

@@ -32,7 +32,7 @@ class SinkStore:
         return [kept.value async for kept in self._records.each()]
 
     async def find(self, name: str) -> Kept[Sink]:
-        """Raises NotFound."""
+        """Returns the named sink. Raises NotFound."""
         if (kept := await self._records.find(name)) is None:
             hint = "see `dwctl security siem list`"
             raise NotFound("siem.no_such_sink", f"sink {name[:64]!r} not found", hint=hint)
@@ -61,7 +61,7 @@ class SinkStore:
         await self._records.put(kept.name, replace(kept.value, cursor=cursor), expected=kept.revision)
 
     async def remove(self, name: str) -> None:
-        """Raises NotFound."""
+        """Deletes the named sink. Raises NotFound."""
         await self.find(name)
         await self._records.remove(name)
 

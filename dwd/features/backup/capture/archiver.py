@@ -118,7 +118,7 @@ class Archiver:
         return self._known[1]
 
     async def _archive_policy(self, state: _PolicyTask, name: str, policy: Policy, track: PolicyCursor) -> None:
-        trouble, blocked, full = "", False, False
+        failure, blocked, full = "", False, False
         try:
             if track.archive:
                 await self._ship(state, name, policy, track)
@@ -126,17 +126,17 @@ class Archiver:
             else:
                 await self._start_run(state, name)
         except DwError as error:
-            trouble, state.not_before = error.message, self._dr.deadline(RETRY_SECONDS)
+            failure, state.not_before = error.message, self._dr.deadline(RETRY_SECONDS)
             full = is_full(error)
             blocked = is_blocked(error) or (track.archiver_blocked and error.code == "backup.pruning")
-        if (trouble, blocked) != (track.trouble, track.archiver_blocked):
-            if trouble:
-                _log.warning("archiver cannot write to the repository", policy=name, reason=trouble)
+        if (failure, blocked) != (track.trouble, track.archiver_blocked):
+            if failure:
+                _log.warning("archiver cannot write to the repository", policy=name, reason=failure)
             try:
                 if full and not track.archiver_blocked:
                     await start_prune(self._dr, policy.repo)
                 await self._cursors.update(
-                    name, lambda old: replace(old or PolicyCursor(), trouble=trouble, archiver_blocked=blocked)
+                    name, lambda old: replace(old or PolicyCursor(), trouble=failure, archiver_blocked=blocked)
                 )
             except DwError as error:
                 _log.info("could not record the archiver's state", policy=name, reason=error.message)
@@ -151,8 +151,8 @@ class Archiver:
     async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
         """Starts a backup if the archive is old and has no scheduled backup, or would not survive a shard split."""
         dr, outdated = self._dr, is_outdated(self._dr, track.source)
-        long = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
-        due = outdated or (long and track.source.shard_map_epoch == ANY_MAP)
+        is_old = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
+        due = outdated or (is_old and track.source.shard_map_epoch == ANY_MAP)
         if not due or dr.clock.monotonic() < state.next_automatic_run or live_runs(dr, name):
             return
         if outdated or await schedules(dr).find(schedule_name(name)) is None:
@@ -174,12 +174,12 @@ class Shipper:
     """Ships the changes of one continuous policy.
 
     Invariants:
-    * a shard's hold is trimmed only up to a stamp whose changes and control are in the repository. So the hold's
+    * a shard's hold is trimmed only up to a stamp whose changes and control state are archived. So the hold's
       `since` says how far the archive goes, and any node can go on from there;
     * the shards of one stream are trimmed to the same stamp, so they can be split and merged at any time;
     * a segment holds all changes of a command or none.
 
-    Serves one archive, for as long as this node leads control.
+    An instance serves one archive, for as long as this node leads the control group.
     """
 
     def __init__(self, dr: DrContext, name: str, policy: Policy, track: PolicyCursor) -> None:

@@ -32,7 +32,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 _log = structlog.get_logger("dwd.dr")
 
 BLOCKS_AT_ONCE = 4
-"""Each is in memory twice for a moment. With its packs, a copier holds some 50 MiB, and 100 for a distant target."""
+"""Each block is briefly in memory twice. With packs, a copier holds about 50 MiB, or 100 for a distant target."""
 BLOCKS_A_ROUND = 256
 READ_SECONDS = 60.0
 ABSENCE_SECONDS = 300.0
@@ -53,11 +53,11 @@ class Copier:
 
     async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
         """Returns a change for each image. Their blobs are durable after the writer's next flush."""
-        opened = [self._watcher.opened(image, image.content) if image.content else None for image in images]
-        sound = (image for image, row in zip(images, opened, strict=True) if row)
-        copied = iter(await self._copy([placed for image in sound for placed in image.blocks]))
+        decrypted = [self._watcher.opened(image, image.content) if image.content else None for image in images]
+        readable = (image for image, row in zip(images, decrypted, strict=True) if row)
+        copied = iter(await self._copy([placed for image in readable for placed in image.blocks]))
         changes = []
-        for image, row in zip(images, opened, strict=True):
+        for image, row in zip(images, decrypted, strict=True):
             name, after = VersionName(bucket=image.bucket, key=image.key, version=image.version), None
             if image.content is not None:
                 content, inline = row or (replace(image.content, sealing=b""), None if image.content.size else b"")

@@ -180,8 +180,8 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
     old = objects.find(shard.tx, command.bucket, key)
     versions.check(shard, command.versioning, command.lock)
     if upload is None:
-        return _answer_again(shard, command, old, at)
-    chosen, others = _choose(shard, command.upload, command.parts)
+        return _find_retry_receipt(shard, command, old, at)
+    chosen, others = _select_parts(shard, command.upload, command.parts)
     size = sum(part[2] for part in chosen)
     if size > OBJECT_BYTES_MAX:
         raise InvalidArgument("objects.too_large", f"an object has at most {OBJECT_BYTES_MAX} bytes", size=size)
@@ -225,7 +225,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, size=size, count=name)
 
 
-def _answer_again(shard: Shard, command: CompleteUpload, old: objects.Present | None, at: At) -> Receipt:
+def _find_retry_receipt(shard: Shard, command: CompleteUpload, old: objects.Present | None, at: At) -> Receipt:
     """Returns the receipt for a retried completion. Raises NotFound if there is no sign of an earlier one."""
     query = FindCompleted(bucket=command.bucket, key=command.key, upload=command.upload)
     receipt = completed_uploads.answer_again(shard, query, command.etag, at)
@@ -236,7 +236,9 @@ def _answer_again(shard: Shard, command: CompleteUpload, old: objects.Present | 
     raise NotFound("objects.no_such_upload", "the upload does not exist; it may have been completed or aborted")
 
 
-def _choose(shard: Shard, upload: str, parts: Sequence[ChosenPart]) -> tuple[list[tuple[int, int, int]], list[int]]:
+def _select_parts(
+    shard: Shard, upload: str, parts: Sequence[ChosenPart]
+) -> tuple[list[tuple[int, int, int]], list[int]]:
     """Returns (number, list, size) of each chosen part, and the lists of the others. Raises InvalidArgument."""
     if not 1 <= len(parts) <= PARTS_MAX:
         raise InvalidArgument("objects.invalid_part", f"an upload is completed with 1 to {PARTS_MAX} parts")

@@ -79,7 +79,7 @@ class EntriesAnswer:
 
 @frozen
 class FindEntries(ShardQuery[EntriesAnswer]):
-    """Asks for the entries of those slots that have one."""
+    """Asks for the replication entries of these versions. Versions without an entry are omitted."""
 
     bucket: str
     slots: tuple[Slot, ...]
@@ -108,8 +108,9 @@ class KeyStateAnswer:
 
 @frozen
 class GetKeyState(ShardQuery[KeyStateAnswer]):
-    """Asks for entries of a key: the null version, `version`, and a page of those named `floor` or higher. A floor of 0
-    stands for the newest version that is not deleted. Conflict records are left out.
+    """Asks for a key's entries: the null version, `version`, and a page of the versions from ID `floor` on.
+
+    A floor of 0 means the newest version that is not deleted. Conflict records are omitted.
     """
 
     bucket: str
@@ -133,7 +134,7 @@ class DeliveryAnswer:
 
 @frozen
 class GetDelivery(ShardQuery[DeliveryAnswer]):
-    """Asks which regions have acknowledged what a slot holds, and which have refused it."""
+    """Asks which regions have acknowledged a version's current state, and which have rejected it."""
 
     bucket: str
     slot: Slot
@@ -167,7 +168,7 @@ class GetArrived(ShardQuery[ArrivedAnswer]):
     dot: Stamp
     list_sizes: tuple[int, ...]
     only_part: int | None = None
-    """Asks for the offset within this part instead, or CLOSED. Nodes know it from version 20 on."""
+    """If set, asks for the offset within this part instead, or CLOSED. Nodes support it from version 20 on."""
 
 
 @frozen
@@ -187,7 +188,7 @@ class GetBacklogs(ShardQuery[BacklogsAnswer]):
 
 
 class Delivery(IntEnum):
-    """The recorded delivery status of an entry for one other region."""
+    """An entry's recorded delivery status for one other region. PARKED means that it is a dead letter."""
 
     ACKNOWLEDGED = 0
     UNDER_WAY = 1

@@ -16,7 +16,7 @@ HERE = RegionId(0)
 
 @frozen
 class Slot:
-    """One version of a key. `name` is NULL_VERSION, a stamp, or that of a conflict record (`dwd.base.versions`)."""
+    """Identifies one version of a key. `name` is NULL_VERSION, a stamp or a conflict ID (`dwd.base.versions`)."""
 
     key: str
     name: int
@@ -24,7 +24,7 @@ class Slot:
 
 @frozen
 class SharedEntry:
-    """The current state of a slot, and its position in the feed."""
+    """The replicated state of one version of a key, and its position in the replication feed."""
 
     slot: Slot
     register: Register
@@ -65,7 +65,7 @@ class Content:
 
 @frozen
 class Parcel:
-    """An entry with as much of its version as was asked for, all read in one transaction."""
+    """A replication entry with the requested metadata and data of its version, all read in one transaction."""
 
     entry: SharedEntry
     content: Content | None = None

@@ -44,7 +44,7 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
 
 
 def vacate(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
-    """Empties a slot. The bytes go to the collector, or to the conflict record of the name `keep_as`."""
+    """Removes a version. Its data is released, or becomes the conflict record with the ID `keep_as`."""
     key = slot.key.encode()
     table = versions.table_of(slot.name)
     source = f"{table} {_ONE}" if found.stored else "objects WHERE bucket = ? AND key = ? AND modified = ?"

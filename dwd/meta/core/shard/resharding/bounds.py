@@ -36,10 +36,10 @@ class Bounds(NamedTuple):
         """Returns the range [first, end) of the bucket's keys within the bounds. It may be empty."""
         prefix = bucket.encode() + b"\0"
 
-        def among_keys(bound: bytes) -> bytes:
+        def to_object_key(bound: bytes) -> bytes:
             return bound[len(prefix) :] if bound.startswith(prefix) else b"" if bound < prefix else LAST
 
-        return among_keys(self.start), among_keys(self.end)
+        return to_object_key(self.start), to_object_key(self.end)
 
     def as_columns(self) -> tuple[str | bytes, ...]:
         """Returns the bucket and the key of the start, and those of the end."""
@@ -61,7 +61,7 @@ def bounds_of(reader: Reader) -> Bounds:
 
 
 def trimming_to(reader: Reader) -> Bounds | None:
-    """Returns the bounds while the shard has rows outside them."""
+    """Returns the shard's bounds if it still has rows outside them after a split, or else None."""
     row = reader.row("SELECT start, end FROM trimming, bounds") if schema.are_kept(reader) else None
     return None if row is None else Bounds(*row)
 

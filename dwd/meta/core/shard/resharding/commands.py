@@ -15,10 +15,10 @@ KEY_ELSEWHERE = "meta.key_elsewhere"
 
 @frozen
 class CloseShard:
-    """Closes the shard for good: it answers all that follows with WrongShard, and no row changes any more.
+    """Closes the shard permanently. It answers all later requests with WrongShard, and no row changes any more.
 
-    The first parent decides, and is given the `voters` that it must have. The second one is given none, and cannot
-    refuse. Refused: Conflict meta.called_off; Busy meta.voters_differ, meta.shard_trimming.
+    The first parent decides, and must have exactly these `voters`. The second parent gets no voters, and cannot refuse.
+    Fails with Conflict meta.called_off, or Busy meta.voters_differ or meta.shard_trimming.
     """
 
     resharding: int
@@ -120,14 +120,14 @@ class ForeignNames:
 
 @frozen
 class ListUnusedNames(ShardQuery[ForeignNames]):
-    """Asks for a page of the foreign names that nothing here uses any more. A shard that trims returns none."""
+    """Asks for a page of the unused references to other shards' blocks. It is empty while a split is trimmed."""
 
     after: BlockId
 
 
 @frozen
 class FindUsedNames(ShardQuery[ForeignNames]):
-    """Asks which of these are foreign names in use here. Raises Busy meta.shard_trimming."""
+    """Asks which of these blocks of other shards this shard still references. Raises Busy meta.shard_trimming."""
 
     names: tuple[BlockId, ...]
 

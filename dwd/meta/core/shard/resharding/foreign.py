@@ -38,7 +38,7 @@ def keep(tx: Tx, row: ForeignRow) -> None:
 
 
 def change_refs(tx: Tx, name: BlockId, change: int) -> None:
-    """Counts references to a name that has no row here, and so must be foreign."""
+    """Adjusts the reference count of a block that has no row here, and so must belong to another shard."""
     row = find(tx, name)
     if row is None:
         raise InvariantViolation("an object references a missing block", block=name.hex())

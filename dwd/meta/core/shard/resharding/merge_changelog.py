@@ -27,7 +27,10 @@ VALUES (?1, ?2, ?3, ?4, (SELECT coalesce(sum(weight), 0) FROM main.history WHERE
 
 
 def absorb(tx: Tx, left: Bounds, right: Bounds) -> None:
-    """Writes the child's rows of TABLES into `main`. A hold breaks if a parent with keys of its scope lacks changes."""
+    """Writes the child's rows of TABLES into `main`.
+
+    A backup hold is marked broken if a parent that has keys in its scope lacks some of its changes.
+    """
     parents = dict(zip(_SIDES, (left, right), strict=True))
     for side in _SIDES:  # what a split has left of a sibling's changes
         tx.run(f"DELETE FROM {side}.history WHERE bucket IS NOT NULL AND NOT ({INSIDE})", parents[side].as_columns())

@@ -76,7 +76,7 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     blocks.check_new(shard, [placement.block for placement in placements if placement.block is not None], at)
     for placement in placements:
         _check(shard, command, placement, at)
-    due = [_is_due(shard, command, placement) for placement in placements]
+    due = [_should_restore(shard, command, placement) for placement in placements]
     for placement in compress(placements, due):
         inbound.check(shard, _build_merge_command(command, placement), placement.content, at)
 
@@ -85,7 +85,9 @@ def _place_all(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     try:
         for number, placement in enumerate(placements):
             key = placement.slot.key
-            if due[number] and (key not in changed or (not placement.over and _is_due(shard, command, placement))):
+            if due[number] and (
+                key not in changed or (not placement.over and _should_restore(shard, command, placement))
+            ):
                 _place(shard, command, placement, -(at.index * PLACEMENTS_MAX + number), at)
                 changed.add(key)
                 count += 1
@@ -116,7 +118,7 @@ def _check(shard: Shard, command: PlaceVersions, placement: VersionPlacement, at
         )
 
 
-def _is_due(shard: Shard, command: PlaceVersions, placement: VersionPlacement) -> bool:
+def _should_restore(shard: Shard, command: PlaceVersions, placement: VersionPlacement) -> bool:
     bucket, key = command.bucket, placement.slot.key.encode()
     if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if placement.over else placement.slot.name):
         return False

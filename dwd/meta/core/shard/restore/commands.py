@@ -37,7 +37,7 @@ class CloseVigil:
 
 @frozen
 class StageSaved:
-    """Appends a block to a large version. The piece's dot comes from `staging_dot`. Refused as StageRemote is."""
+    """Appends a block to a large restored version. `piece.dot` comes from `staging_dot`. Fails like StageRemote."""
 
     job: JobId
     piece: StageRemote
@@ -120,7 +120,7 @@ class InspectVersions(ShardQuery[InspectionAnswer]):
     sought: tuple[SoughtVersion, ...]
     whole: bool = False
     count_up_to: int = 0
-    """Asks for `noted`, the number of versions that the tracker has noted."""
+    """If positive, asks for the number of changed versions (`noted`), counted up to this limit."""
 
 
 PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions

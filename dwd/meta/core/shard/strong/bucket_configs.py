@@ -49,6 +49,6 @@ def mark(tx: Tx, command: MarkPact, at: At) -> None:
 
 
 def marks(reader: Reader, era: int) -> PactMarks:
-    """Returns the marks that the shard has stored for a config."""
+    """Returns the log indexes at which each coordination flag (`PactMark`) of a config was last set."""
     (row,) = reader.rows("SELECT doubted, vouched, recount, founded FROM pacts WHERE era = ?", (era,))
     return PactMarks(doubted=row[0], vouched=row[1], recount=row[2], founded=row[3])

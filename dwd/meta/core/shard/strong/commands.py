@@ -79,7 +79,7 @@ class AdoptVotes:
 
 @frozen
 class MarkPact:
-    """Sets a mark of a strong bucket's config to this command's log index."""
+    """Sets a coordination flag (`PactMark`) of a strong bucket to this command's log index."""
 
     bucket: str
     era: int
@@ -126,7 +126,7 @@ class UnusedVotesPage:
 
 @frozen
 class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
-    """Asks how many of the next COUNTED_VOTES_MAX rows name no object. It needs COUNT_VOTES_VERSION."""
+    """Asks how many of the next COUNTED_VOTES_MAX votes are for keys without an object. Needs COUNT_VOTES_VERSION."""
 
     bucket: str
     era: int
@@ -135,7 +135,7 @@ class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
 
 @frozen
 class GetPactMarks(ShardQuery[PactMarks]):
-    """Asks for the marks of a strong bucket's config."""
+    """Asks when each coordination flag (`PactMark`) of a strong bucket was last set."""
 
     bucket: str
     era: int

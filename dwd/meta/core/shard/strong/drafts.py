@@ -1,8 +1,8 @@
 """Stores drafts: writes to a strong bucket, with their data, that Paxos has not decided yet.
 
 Invariants:
-* a draft has no entry, so no feed carries it, and no client can name it;
-* only `show` makes an object of it, and only for a decree that was chosen;
+* a draft has no replication entry, so no feed carries it, and no client can address it;
+* only `show` turns a draft into an object, and only for a chosen Paxos value;
 * a proposed draft is deleted only once a chosen Paxos value has decided it, or its strong config has ended.
 """
 

@@ -97,7 +97,7 @@ class NamedVote:
 
 
 class PactMark(IntEnum):
-    """What one region's nodes tell each other about a strong bucket's config, through its first shard."""
+    """A flag by which a region's nodes coordinate on a strong bucket. The bucket's first shard stores it."""
 
     DOUBTED = 0
     """A node has started, and does not know whether the region has kept its votes."""
@@ -106,7 +106,7 @@ class PactMark(IntEnum):
     RECOUNT = 2
     """Another voter may have forgotten the answers that proposers here are counting."""
     FOUNDED = 3
-    """This holder has the objects from before the bucket became strong."""
+    """This data region has the objects from before the bucket became strong."""
 
 
 @frozen

@@ -2,7 +2,7 @@
 
 Invariants:
 * a ballot is promised once. So no two proposers get a majority for the same one, even if they both choose it;
-* whatever is accepted stays in `news` for each holder, until that holder shows it or something later.
+* an accepted ballot stays in the table `news` for each data region, until that region applies it or a later one.
 """
 
 from __future__ import annotations
@@ -112,16 +112,16 @@ def find(reader: Reader, era: int, key: str) -> KeyVote:
     row = reader.row(_FIND, (era, key.encode()))
     if row is None:
         return KeyVote()
-    dot, vector, etag, draft, floor, judged = json.loads(row[4])
-    fates = tuple(DraftVerdict(draft=draft_dot, fate=Fate(fate)) for draft_dot, fate in judged)
+    dot, vector, etag, draft, floor, outcomes = json.loads(row[4])
+    fates = tuple(DraftVerdict(draft=draft_dot, fate=Fate(fate)) for draft_dot, fate in outcomes)
     decree = Decree(dot=dot, vector=tuple(vector), etag=etag, draft=draft, floor=floor, verdicts=fates)
     return KeyVote(promised=row[0], accepted=row[1], chosen=row[2], shown=row[3], decree=decree)
 
 
 def _store_vote(tx: Tx, era: int, key: str, vote: KeyVote) -> None:
     decree = vote.decree
-    judged = [(verdict.draft, int(verdict.fate)) for verdict in decree.verdicts]
-    parts = [decree.dot, decree.vector, decree.etag, decree.draft, decree.floor, judged]
+    outcomes = [(verdict.draft, int(verdict.fate)) for verdict in decree.verdicts]
+    parts = [decree.dot, decree.vector, decree.etag, decree.draft, decree.floor, outcomes]
     ballots = (vote.promised, vote.accepted, vote.chosen, vote.shown)
     row = (era, key.encode(), *ballots, json.dumps(parts, separators=(",", ":")))
     tx.run("INSERT OR REPLACE INTO votes VALUES (?, ?, ?, ?, ?, ?, ?)", row)
