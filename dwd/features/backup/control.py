@@ -95,7 +95,7 @@ async def save_records(dr: DrContext) -> SavedRecords:
 
 
 async def record_rows(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
-    """Yields the records of a kind from this node's copy of control."""
+    """Yields the records of a kind from this node's replica of the control group."""
     if dr.meta.view.has_records(kind):
         query = ListRecords(prefix=f"{kind}/", limit=RECORDS_A_TURN)
         async for row in each_row(lambda page: dr.meta.read_nearby(CONTROL_GROUP, page, deadline=dr.deadline()), query):

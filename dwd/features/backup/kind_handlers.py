@@ -85,7 +85,7 @@ class BackupPolicyEntry(Entry):
 
 
 class RepositoryHandler(Handler[RepositoryEntry]):
-    """Reading contacts each target, because only the repository itself knows its recipients."""
+    """Handles repository entries. Reading contacts each target, because only a repository knows its recipients."""
 
     model, read_method = RepositoryEntry, "Repositories/ShowRepository"
 

@@ -16,7 +16,8 @@ _REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
 
 
 class Pace:
-    """Pauses three times as long as it worked while clients are busy, so a slower node pauses longer.
+    """Throttles a backup. While clients are busy, it pauses three times as long as it worked, so slow nodes pause
+    longer.
 
     It sees the requests that this node answers, and the commands of the shards that this node has a copy of.
     """

@@ -16,7 +16,7 @@ from dwd.meta.core.shard.changelog.holds import HELD_BYTES_MAX, HOLDS_MAX
 from dwd.objects.context import fresh_bucket
 
 POLICIES_MAX = HOLDS_MAX // 2
-"""A policy has a second hold while it takes a new base."""
+"""A policy needs a second changelog hold while it takes a new base backup."""
 HOLD_BYTES_MIN = 1 * MIB
 BYTES_PER_SECOND_MIN = 64 * KIB
 

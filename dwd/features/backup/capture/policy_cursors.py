@@ -69,11 +69,11 @@ class PolicyCursor:
     """The policy's size limit, as last sent to all shards."""
     last: Run | None = None
     archive: int = 0
-    """The folder that the archiver ships to; only the archiver trims the hold then. 0 while it does not ship."""
+    """The archive's folder number, or 0 if nothing is archived. While it is set, only the archiver trims the hold."""
     trouble: str = ""
     """Why the archiver's last attempt failed."""
     archiver_blocked: bool = False
-    """Whether it failed because the target is full or not mounted."""
+    """Whether the archiver failed because the target is full or not mounted."""
     blocked: str = ""
     """Why the target blocked a run. It is cleared when a run succeeds."""
     pruned_for: JobId | None = None
@@ -111,7 +111,10 @@ def _list_recoveries(dr: DrContext) -> list[Stamp]:
 
 
 def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
-    """Returns whether a quorum was recovered since the base. A base of release 1.1 whose job is gone counts as old."""
+    """Returns whether the cluster recovered from quorum loss after the base backup.
+
+    A base of release 1.1 whose job is gone counts as older than every recovery.
+    """
     if track.last is None:
         return False
     if track.source.recoveries is not None:

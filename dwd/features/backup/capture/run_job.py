@@ -203,7 +203,7 @@ class RunKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves its hold to `HoldSweeper`, and its files to the next run or prune."""
+        """Does nothing. `HoldSweeper` releases the changelog hold, and the next run or prune handles the files."""
 
     async def _start_incremental(
         self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository
@@ -307,9 +307,9 @@ class RunKind:
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
 
     async def _leave_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
-        """Lets the old archive reach the cut, and stops it before a manifest names another.
+        """Flushes the old archive up to the backup's timestamp, and stops it before a manifest names a new archive.
 
-        Readers follow the newest manifest. If the job ends right after writing that, nobody would find later shipments.
+        Readers follow the newest manifest. If the job ended right after writing it, later uploads would never be found.
         """
         name = job.arguments["policy"]
         record = await self._cursors.find(name)

@@ -1,4 +1,4 @@
-"""Builds the tree of a backup from a scan or the last backup, then applies the changes up to the cut.
+"""Builds the tree of a backup from a scan or the last backup, then applies the changes up to the cut (its timestamp).
 
 The scan is not atomic. Every change made during the scan is in the changelog, which is applied on top of it.
 """
@@ -210,7 +210,7 @@ async def repacked(writer: Writer, tree: str, spend: Callable[[int], Awaitable[N
                     blobs.avoid(sparse)
                 else:
                     await blobs.put(place.blob, data)
-                    async with pacing:  # a rest holds up the whole window
+                    async with pacing:  # a pause delays all concurrent copies
                         await spend(place.length)
 
     for index in touched:

@@ -78,7 +78,7 @@ async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
 
 
 async def lost_ends(dr: DrContext, repo: str, reader: Reader) -> list[str]:
-    """Returns a sentence for each policy whose newest backups or segments are gone."""
+    """Returns a warning for each policy whose newest backups or archive segments are missing."""
     repository, warnings = reader.repository, list[str]()
     marked, shipped = await marked_ends(repository), await repo_lock.archive_stamps(dr, repo)
     cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}

@@ -118,7 +118,10 @@ async def enter(dr: DrContext, repo: str, job: RunningJob) -> None:
 
 
 async def leave(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
-    """Gives up a claim until the job enters again. A prune spares the `files`, and all that a tree among them names."""
+    """Releases the job's shared lock until it calls `enter` again.
+
+    A prune keeps the `files`, and everything that a tree among them references.
+    """
 
     def drop_claim(lock: RepoLock) -> RepoLock:
         others = tuple(job_id for job_id in lock.jobs if job_id != job.id)
@@ -182,7 +185,7 @@ async def announce(dr: DrContext, repo: str, stay: RepoLease, path: str, files: 
 
 
 async def forget_pending(dr: DrContext, repo: str, job: RunningJob, segments: Collection[PendingSegment]) -> None:
-    """Drops announcements of segments that no backup would need."""
+    """Stops protecting pending segments that no backup would need."""
     if segments:
         await _change(dr, repo, lambda lock: _drop_pending(lock, segments), fence=job.fence)
 
@@ -236,7 +239,7 @@ async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: With
 
 
 async def clear_withdrawal(dr: DrContext, repo: str, generation: int) -> None:
-    """Clears the deferred withdrawal of that generation."""
+    """Clears the record of a prune's unwritten removal markers, if the lock still has that generation."""
     await _change(dr, repo, lambda lock: replace(lock, owed=None) if lock.generation == generation else lock)
 
 

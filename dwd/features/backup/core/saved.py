@@ -40,7 +40,7 @@ class VersionName:
 
 @frozen
 class SavedBlock:
-    """A block as it was stored: compressed and sealed. The fields mean what they do in `StoredBlock` and `PlacedBlock`.
+    """A block as stored: compressed and encrypted. The fields match those of `StoredBlock` and `PlacedBlock`.
 
     `blob` names its bytes in the repository. It follows from the block's id and the extent, so that a run knows what
     the repository has without reading the block.

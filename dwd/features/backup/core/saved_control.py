@@ -101,8 +101,8 @@ class SavedControl:
     local_settings: tuple[tuple[str, str], ...] = ()
     """The keys and values that fit only the saved cluster. A restore names them, and sets none."""
     entities: tuple[SavedEntity, ...] = ()
-    """Each comes after those that it refers to."""
+    """The IAM entities, each listed after the entities that it references."""
     vault_keys: tuple[str, ...] = ()
     """The named keys that Vault protected. Its address and credentials are not saved."""
     records: SavedRecords | None = None
-    """A backup of one bucket has none, and neither has one that was written before dwd 1.2."""
+    """The saved records. None in a backup of one bucket, and in a backup written before dwd 1.2."""

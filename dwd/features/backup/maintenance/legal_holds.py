@@ -33,10 +33,10 @@ async def legal_hold(repository: Repository, manifest: Manifest) -> str:
 
 
 async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | None) -> JobId | None:
-    """Holds a backup, or releases it where `reason` is None. A backup that is held keeps its first reason.
+    """Places a legal hold on a backup, or releases it if `reason` is None. An existing hold keeps its reason.
 
-    Returns the job that tells the target, if that has object lock.
-    Raises NotFound, InvalidArgument, and Busy during a prune.
+    Returns the job that applies the change to the target, if the target has object lock. Raises NotFound,
+    InvalidArgument, and Busy during a prune.
     """
     if reason is not None:
         reason = kept_remark(reason, "backup.reason", required=True)

@@ -87,8 +87,8 @@ class LockKind:
 async def _hold(job: RunningJob, repository: Repository, number: int) -> TargetLock:
     await repository.store(numbered("locks", number), repository.config.path.encode())
     files = await _list_files(repository, number)
-    if lacking := await _set_holds(job, repository, files, held=True):
-        raise lacking
+    if missing_error := await _set_holds(job, repository, files, held=True):
+        raise missing_error
     return TargetLock(files=len(files))
 
 

@@ -92,7 +92,7 @@ class PruneKind:
         scan = RepoScan(repository, job.report)
         await self._mark(job, repository, scan)  # most is read here, while the archiver goes on
         await scan.list_archive()
-        await self._close(job)
+        await self._wait_for_exclusive_lock(job)
         try:
             pruning = await self._mark(job, repository, scan)
             await scan.take_stock()
@@ -141,7 +141,7 @@ class PruneKind:
                 await gaps(dr, name).remove(gap.name, fence=job.fence)
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves what it has withdrawn to the next prune. Its claim ends with it."""
+        """Does nothing. The next prune deletes the files marked for removal, and the lock ends with the job."""
 
     async def _warn_if_unverified(self, name: str, chain: Chain) -> tuple[str, ...]:
         """Returns a warning if the content of some backup has not been verified."""
@@ -171,7 +171,7 @@ class PruneKind:
         await scan.mark(staying, await repo_lock.archive_stamps(dr, name), pruning.end)
         return pruning
 
-    async def _close(self, job: RunningJob) -> None:
+    async def _wait_for_exclusive_lock(self, job: RunningJob) -> None:
         while True:
             try:
                 return await repo_lock.close(self._dr, job.arguments["repo"], job)
@@ -196,7 +196,7 @@ class PruneKind:
             await _withdraw_by_deleting(job, repository, scan, what)
         await _delete(job, repository, owed.packs if owed else ())
         async for files in batches(scan.spare()):
-            if swept := [file.path for file in files if _is_swept(file.path)]:
+            if swept := [file.path for file in files if _is_prunable(file.path)]:
                 await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
                 await _delete(job, repository, swept)
         try:
@@ -225,7 +225,7 @@ class PruneKind:
         await withdraw(repository, what, lambda: job.report(flush=True))
         doomed = deleted
         async for files in batches(scan.spare()):
-            swept = [file.path for file in files if _is_swept(file.path)]
+            swept = [file.path for file in files if _is_prunable(file.path)]
             doomed |= bool(swept)
             await in_rounds(list(filter(_is_pack, swept)), condemn, job.report)
         if doomed:
@@ -274,7 +274,7 @@ async def _sweep(job: RunningJob, repository: Repository, scan: RepoScan) -> str
         nonlocal deleted, freed, locked
         path = file.path
         retired = path.startswith("manifests/") and await target.exists(numbered("stubs", number_in(path)))
-        if retired or _is_swept(path):
+        if retired or _is_prunable(path):
             try:
                 await target.delete(path)
             except PermissionDenied:
@@ -315,7 +315,7 @@ def _is_pack(path: str) -> bool:
     return path.startswith("packs/")
 
 
-def _is_swept(path: str) -> bool:
+def _is_prunable(path: str) -> bool:
     return bool(_SWEPT.fullmatch(path) or archived_at(path))
 
 

@@ -80,7 +80,7 @@ async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
 
 
 async def in_rounds(items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
-    """Acts on a few items at a time, and ticks between the rounds."""
+    """Calls `act` on a few items at a time, and `tick` before each batch."""
     for start in range(0, len(items), SEGMENTS_AT_ONCE):
         await tick()
         await for_each_concurrent(items[start : start + SEGMENTS_AT_ONCE], act, at_once=SEGMENTS_AT_ONCE)
@@ -281,7 +281,7 @@ class RepoScan:
         await self._run(statement, ((path, user) for path in paths))
 
     async def _list_segment_files(self, segment: Segment) -> list[str]:
-        """Returns the files that a segment needs, and remembers the entry of control that it names."""
+        """Returns the files that a segment needs, and remembers which control state snapshot it references."""
         plain, archive = await self._repository.load(segment.path), (segment.policy, segment.hold)
         self._named[archive] = max(self._named.get(archive, 0), control_before(plain))
         return [*packs_needed(plain), segment.path]

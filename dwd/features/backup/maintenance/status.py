@@ -24,9 +24,9 @@ PRUNE = "prune"
 WORKS = (*(depth.value for depth in Depth), PRUNE)
 DEFAULT_SCHEDULES = {"catalogue": "30 4 * * *", "content": "30 5 * * 0", PRUNE: "30 3 * * *"}
 CONTENT_MS_MAX = 30 * 86_400_000
-"""Every pack is to be read within this time."""
+"""Every pack must be verified within this time."""
 UNPRUNED_MS_MAX = 30 * 86_400_000
-"""A retention that no schedule applies is to be applied by hand within this time."""
+"""Without a prune schedule, a manual prune becomes overdue after this time."""
 
 
 @frozen

@@ -1,6 +1,6 @@
 """The job backup.verify: checks the catalogue of a repository, and at the depth `content` every byte too.
 
-A damaged file is marked as condemned. The next run then stores its data anew instead of building on it.
+A damaged file gets a marker. The next run then stores its data anew instead of building on it.
 """
 
 from __future__ import annotations
