@@ -79,7 +79,7 @@ async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub,
 
 
 async def append(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
-    """Gives a manifest the next number. If this policy, hold and cut have one already, that is returned."""
+    """Writes a manifest under the next number. Returns the existing one if its policy, hold and cut are the same."""
     for _ in range(TRIES_MAX):
         paths, _damage = await _find_paths(repository, known)
         newest, previous = max(paths, default=0), ""
@@ -167,7 +167,7 @@ async def _probe_number(repository: Repository, number: int) -> str:
 
 async def mark_end(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
     """Replaces the writer's previous end marker, which stays if the target is full or refuses deletion."""
-    with suppress(NoSpace, PermissionDenied, StorageFailed):  # a directory refuses with the last
+    with suppress(NoSpace, PermissionDenied, StorageFailed):  # a directory raises StorageFailed
         _ = await repository.store(_marker_path(policy, end), b"")
         if former and former.stamp < end.stamp:
             await repository.target.delete(_marker_path(policy, former))

@@ -120,8 +120,8 @@ class Reader:
     async def view_at(self, stamp: Stamp | None = None, *, policy: str = "", scope: Scope | None = None) -> View:
         """Returns the state at a stamp, or the latest one. Only backups that hold all of `scope` are considered.
 
-        Without a scope, a backup of the whole cluster is preferred. People name times by the millisecond, so the last
-        stamp of one also finds a window that ends within it. Raises as `view` does.
+        Without a scope, a backup of the whole cluster is preferred. Users give times in milliseconds, so the last
+        stamp of a millisecond also finds a window that ends within it. Raises as `view` does.
         """
         if stamp is None:
             return await self.view(*await self.latest(policy=policy, scope=scope))

@@ -70,7 +70,7 @@ CREATE TABLE packs (pack TEXT PRIMARY KEY) WITHOUT ROWID;
 
 
 class Repository:
-    """An opened repository. `key.secret` is what a cluster keeps sealed in order to open it again."""
+    """An opened repository. A cluster stores `key.secret`, encrypted, to open it again."""
 
     def __init__(self, target: Target, key: RepositoryKey, config: Config, scratch: Path) -> None:
         self.target = target

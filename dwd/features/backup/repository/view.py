@@ -48,7 +48,7 @@ class View:
         self._packs = packs
         self._control_paths = control_paths
         self._kept: dict[str, list[Row]] = {}
-        self._learning = asyncio.Lock()
+        self._index_lock = asyncio.Lock()
 
     async def control(self) -> bytes:
         """Returns the newest control state saved at or before the stamp."""
@@ -91,7 +91,7 @@ class View:
         unreadable: list[DwError] = []
         nearby = {pack for page in self._pages if page.path in self._kept for pack in page.packs}
         for packs in (nearby, self._packs):
-            async with self._learning:
+            async with self._index_lock:
                 unreadable += await index.learn(packs)
             if (data := await self._read_indexed(block, failed)) is not None:
                 return data

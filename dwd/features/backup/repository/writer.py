@@ -45,7 +45,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 CALLS_AT_ONCE = 8
 ANNOUNCED_PACKS_MAX = 2
-"""More packs than this are announced by a file in `partial/`, which lists them as the head of a segment does."""
+"""If a segment needs more packs than this, a file in `partial/` lists them, in a segment header's format."""
 Announce = Callable[[str, tuple[str, ...]], Awaitable[None]]
 """Takes the path of a segment that is about to be written, and the files that prunes must spare for it."""
 
@@ -91,7 +91,7 @@ class Writer:
         automatic: bool = False,
         archived: tuple[ArchiveEnd, ...] = (),
     ) -> Manifest:
-        """Makes a backup of a saved tree. It can be repeated. Raises Corrupt if a file is missing or condemned.
+        """Makes a backup of a saved tree. It can be repeated. Raises Corrupt if a file is missing or marked bad.
 
         `positions` names every stream, with the last position of its history that the tree holds.
         `newest` is a number that is known to have been written. It is not used again, so that its loss still shows.

@@ -45,7 +45,7 @@ class Attempt:
     created: Stamp
     tracker: JobId
     swept: bool = False
-    """The job is over, and the notes of its own tracker are gone."""
+    """The job has ended, and the rows of its own change tracker are deleted."""
     untracked: str = ""
     """Why the deletions are no longer known."""
 

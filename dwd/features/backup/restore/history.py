@@ -16,7 +16,7 @@ KEPT_MAX = 200
 
 @frozen
 class Proof:
-    """Accounts for every chosen version. The two roots are equal exactly when all of them are `proven`."""
+    """The verification counts of all selected versions. The two roots are equal exactly when all are `proven`."""
 
     proven: int = 0
     """Versions whose metadata and data were read back from the cluster."""
@@ -47,9 +47,9 @@ class Earlier:
     settled: int = 0
     """The attempts created all saved buckets up to this stamp, so a missing one has since been deleted."""
     accounts: bool = False
-    """They brought the accounts back too."""
+    """Whether the attempts also restored the accounts."""
     ran: tuple[tuple[Stamp, Stamp], ...] = ()
-    """When each was asked for, and when it ended."""
+    """When each attempt was requested, and when it ended."""
 
 
 @frozen

@@ -81,9 +81,11 @@ class InstantRestores:
         return None
 
     async def cover(self, row: BucketRow, key: str) -> bool:
+        """Returns whether a running or unfinished restore covers the key."""
         return any(spec.target.covers(row.name, key) for _, spec in self._find_restores_into(row))
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:
+        """Returns a version's backed-up row if it still awaits restoring, so that its object lock can be checked."""
         sought = (SoughtVersion(slot=Slot(key=key, name=version)),)
         for attempt, spec in self._find_restores_into(row):
             if not spec.target.covers(row.name, key):
@@ -105,6 +107,7 @@ class InstantRestores:
         return None
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
+        """Returns whether an unfinished restore has any backed-up version for this bucket."""
         for attempt, spec in self._find_restores_into(row):
             start = VersionName(bucket=spec.scope.bucket or row.name, key=spec.scope.prefix, version=0)
             if await self._find_next_version(attempt, start, deadline):
@@ -125,7 +128,7 @@ class InstantRestores:
                 return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
             except (Corrupt, StorageFailed):
                 row = self._dr.meta.view.job(attempt.job)
-                if row is None or row.over or row.step_name == BEGIN:  # such a job keeps no prune away
+                if row is None or row.over or row.step_name == BEGIN:  # such a job does not block prunes
                     self.sources.forget(attempt.job)
                 raise
 
@@ -167,6 +170,7 @@ class _BackupSource:
                 yield memoryview(plain)[max(0, wanted.start - offset) : wanted.end - offset]
 
     async def bring(self) -> None:
+        """Restores this version now, ahead of the job."""
         async with _as_retryable(self._source.dr, self._deadline):
             writer = VersionWriter(self._source, self._row, self._propose, self._budget)
             async for first in leading(self._source, [self._item]):

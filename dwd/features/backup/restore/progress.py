@@ -1,4 +1,4 @@
-"""Tells operators and load balancers how far restores are. All of it comes from this node's copy of control.
+"""Reports the progress of restores to operators and load balancers, from this node's replica of the control group.
 
 A cluster that is made from a backup is *pending* until all its objects are in place. Before that, clients would be
 told that their keys, buckets or objects do not exist.

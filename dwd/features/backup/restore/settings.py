@@ -110,7 +110,7 @@ class Settings:
         return self._spec.accounts and not self._source.earlier.accounts
 
     def connections(self, control: SavedControl) -> Iterator[ControlCommand]:
-        """Yields only what `connect` adds, for the buckets that are here."""
+        """Yields only the commands that `--connect` adds: remotes, and the automation of buckets that exist here."""
         yield from self._restore_remotes(control)
         for saved in control.buckets:
             if (row := self._view.bucket(saved.name)) and row.owner == saved.owner:
@@ -178,7 +178,7 @@ class Settings:
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 
     def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
-        """Returns whether it is missing, or was made during an attempt: an earlier runner may have stopped there."""
+        """Returns whether the row is missing or was created during an attempt, which may have left it incomplete."""
         return row is None or self._source.was_running(row.created)
 
     def _select_kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:

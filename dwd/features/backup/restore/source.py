@@ -102,9 +102,9 @@ class Source:
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
     ) -> list[InspectedVersion]:
-        """Returns what the cluster has in these places. Raises Conflict NO_TRACKER once the tracker has ended.
+        """Returns the cluster's current state of these versions. Raises Conflict NO_TRACKER once the tracker has ended.
 
-        A place that clients have emptied since an earlier attempt began counts as touched too.
+        A version that clients deleted since an earlier attempt began also counts as touched.
         """
         results = await self._inspect(self.job, bucket, sought, whole=whole)
         if deletions := self.earlier.tracker:

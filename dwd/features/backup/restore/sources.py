@@ -31,7 +31,7 @@ class Sources:
         self.dr = dr
         self.budget = ByteBudget(dr.clock, BLOCK_BYTES_MAX, name="blocks being restored")
         self._opened: dict[tuple[JobId, bool], asyncio.Task[Source | DwError]] = {}
-        """By job, and by whether the job has chosen that state."""
+        """The sources, keyed by job and by whether the job has already chosen its recovery point."""
 
     async def reader(self, repo: str) -> Reader:
         return Reader(await open_named(self.dr, repo))

@@ -1,9 +1,9 @@
 """The files of the archive. Their names say what they cover, so a listing tells what can be restored.
 
     archive/POLICY/HOLD/SHARD/LAST-WATERMARK-AFTER   fields: head; stamp u64, sort key, row of each change
-    archive/POLICY/HOLD/control/STAMP-PREVIOUS       control as the caller gave it
+    archive/POLICY/HOLD/control/STAMP-PREVIOUS       a snapshot of the control state, as the caller gave it
 
-Every number in a name has 16 hex digits. The head is the stamp u64 of an entry of control that was written just before,
+Every number in a name has 16 hex digits. The head is the stamp u64 of the control snapshot written just before,
 or 0, and then the paths of the packs that the changes need, with spaces between them.
 """
 
@@ -70,7 +70,7 @@ def control_folder(policy: str, hold: int) -> str:
 
 
 def hold_folder(policy: str, hold: int) -> str:
-    """Returns the folder of all that was archived under a hold. Raises InvalidArgument."""
+    """Returns the folder of one archive, which `hold` numbers. Raises InvalidArgument."""
     if not re.fullmatch(_POLICY, policy):
         raise InvalidArgument(
             "repository.bad_policy", "a policy name can contain only letters, digits, '_', '.' and '-'"
@@ -110,5 +110,5 @@ def packs_needed(plain: bytes) -> list[str]:
 
 
 def control_before(plain: bytes) -> Stamp:
-    """Returns the stamp of the entry of control that a segment names, or 0."""
+    """Returns the stamp of the control state snapshot that a segment references, or 0."""
     return Stamp(int.from_bytes(plain[4:12]))

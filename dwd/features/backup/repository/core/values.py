@@ -160,6 +160,6 @@ def numbered(folder: str, number: int) -> str:
 
 
 def number_in(path: str) -> int:
-    """Returns the number in such a path, or 0 for any other path."""
+    """Returns the number in a path that `numbered` made, or 0 for any other path."""
     digits = path.partition("/")[2]
     return int(digits) if len(digits) == 10 and digits.isascii() and digits.isdigit() else 0
