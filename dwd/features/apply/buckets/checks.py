@@ -1,4 +1,4 @@
-"""Finds in advance what the cluster would refuse in a bucket's entry. Every function raises InvalidArgument."""
+"""Detects in advance what the cluster would reject in a bucket's entry. Every check raises InvalidArgument."""
 
 from __future__ import annotations
 

@@ -243,10 +243,10 @@ def anchor_message(name: str, row: AnchorRow) -> pb.AuditAnchor:
 
 
 class AuditFilters:
-    """Corrects or refuses the filters of the audit trail that can match nothing.
+    """Corrects or rejects audit log filters that cannot match anything.
 
-    A value that a record of the period holds is taken as it is. A failed request may have named anything, and
-    another release may record other actions.
+    A value that occurs in a record of the queried period is accepted unchanged. A failed request may have named
+    anything, and another release may record other actions.
 
     `operations` are the actions of S3 and REST, like "s3:GetObject".
     """

@@ -1,11 +1,12 @@
 """Manages and rotates the audit log's signing key, and runs the worker that signs Merkle roots.
 
-Control keeps only the public half of a former key, and the last root that it may have signed. Readers check older
-roots against that, and sign them again with the present key. A signature is no part of a root's digest, so anchors stay
-valid, and one key verifies a whole export.
+The control group keeps only the public half of a former key, and the last root that it may have signed. Readers verify
+older roots against those, and sign them again with the current key. A root's digest excludes its signature, so anchors
+stay valid, and one key verifies a whole export.
 
-Invariant: no root that a former key has rightly signed lies beyond its `last_root`. A signer reads the key from
-control's quorum after it has seen the root, and `last_root` is read from the trail's quorum after the key has changed.
+Invariant: no root that a former key legitimately signed is beyond its `last_root`. A signer reads the key from the
+control group's quorum after it has seen the root. `last_root` is read from the audit group's quorum after the key has
+changed.
 """
 
 from __future__ import annotations
@@ -162,7 +163,7 @@ class RootSigner:
         await self._sign(head)
 
     async def bound_former_keys(self) -> None:
-        """Finishes a rotation, also one whose node has crashed."""
+        """Finishes a key rotation, even if the node that began it has crashed."""
         key = await self._keys.fresh()
         if any(former.last_root is None for former in key.former):
             await self._keys.bound(key, (await self._replicas.head(fresh=True)).roots)

@@ -1,4 +1,4 @@
-"""The metrics of the trail. `dwd.features.audit.alerts` watches them."""
+"""The metrics of the audit log. `dwd.features.audit.alerts` watches them."""
 
 from __future__ import annotations
 

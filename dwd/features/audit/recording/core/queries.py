@@ -27,12 +27,15 @@ class Head:
 
 @frozen
 class FormerKey:
-    """A key that has signed the trail, and was replaced."""
+    """A retired key that once signed the audit log."""
 
     public: bytes
     retired_ms: int
     last_root: int | None = None
-    """Its signature of a later root is a forgery. This is None for a moment during the rotation."""
+    """The last root that this key may have signed. Its signature on a later root is a forgery.
+
+    It is briefly None during a rotation.
+    """
 
 
 @frozen

@@ -1,4 +1,4 @@
-"""Decides whether the trail may grow on a node, by its quota and by the free space of the node's data disk."""
+"""Decides whether the audit log may grow on a node, given its quota and the free space on the data disk."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Shortage:
 
 
 def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
-    """Returns the limit and its reason. Without a quota the trail may take half of the file system."""
+    """Returns the limit and its reason. Without a quota the audit log may take half of the file system."""
     quota, reserve = quota or usage.total // 2, reserve_of(usage.total)
     if usage.used >= quota:
         return Limit.EVERYBODY, f"the audit log has reached its quota of {format_bytes(quota)}"

@@ -12,7 +12,7 @@ _DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
 
 
 def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None] | None:
-    """Makes the start of a job durable in the trail before it reads, writes or deletes in a strict bucket.
+    """Makes the start of a job durable in the audit log before it reads, writes or deletes in a strict bucket.
 
     That is the only record of those accesses. Raises Unavailable audit.unavailable.
     """

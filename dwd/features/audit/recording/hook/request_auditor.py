@@ -215,12 +215,15 @@ class _SourceCounts:
     singles: int = 0
     counted: int = 0
     common: AuditEvent | None = None
-    """It keeps those of the NAMES that all counted refusals have in common."""
+    """An event with only the fields in NAMES that all counted refusals share."""
     last_ms: int = 0
 
 
 class RefusalCounts:
-    """The refusals of one period. Single records get only the upper half of the allowance, and counts the rest."""
+    """Counts the refusals of one period.
+
+    Individual records may use only the first half of the byte budget. The rest is reserved for summary counts.
+    """
 
     def __init__(self, bytes_max: float = math.inf) -> None:
         self._bytes_max = self._bytes_left = bytes_max
