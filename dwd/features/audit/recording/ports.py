@@ -76,11 +76,11 @@ class AuditReader(Protocol):
         ...
 
     def tag_secret(self) -> bytes:
-        """Returns a secret of this trail that no rotation changes."""
+        """Returns a secret of this audit log that no rotation changes."""
         ...
 
     async def rotate_key(self) -> None:
-        """Replaces the key, and forgets its private half. It needs the quorums of the trail and of control."""
+        """Replaces the key, and discards the old private key. The audit and control groups both need a quorum."""
         ...
 
     async def sign(self, message: bytes) -> bytes:

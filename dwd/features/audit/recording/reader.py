@@ -1,4 +1,4 @@
-"""Reads the trail, asks for signed roots and trims it, from any node."""
+"""Reads the audit log, requests signed roots and trims the log, from any node."""
 
 from __future__ import annotations
 

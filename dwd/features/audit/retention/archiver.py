@@ -143,12 +143,12 @@ async def _yield_as_page(records: Sequence[Record]) -> Pages:
 
 
 class Expiry:
-    """Deletes sealed segments whose retention has ended, oldest first.
+    """Deletes archived segments whose retention has ended, oldest first.
 
-    Invariant: a segment goes only without a legal hold, after its records were trimmed, and after the trail has a
-    record of its deletion.
+    Invariant: a segment is deleted only if it has no legal hold, its records were trimmed, and the audit log has
+    recorded its deletion.
 
-    It looks once a day, because a listing wakes the shards.
+    It checks only once a day, because a listing wakes the shards.
     """
 
     def __init__(self, *, archive: Archive, reader: AuditReader, audit: AuditLog, clock: Clock) -> None:

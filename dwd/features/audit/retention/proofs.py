@@ -1,4 +1,4 @@
-"""Proves that one record is in the trail, without showing any other.
+"""Proves that one record is in the audit log, without showing any other.
 
 Source: RFC 9162, section 2.1.3.1.
 """

@@ -53,7 +53,7 @@ class Segment:
 
 @frozen
 class Folder:
-    """The trail's records from `first` to `last` lie below this prefix. Any others there were lost in a recovery."""
+    """The prefix that holds the records from `first` to `last`. Any other records there were lost in a recovery."""
 
     prefix: str
     first: int
@@ -80,7 +80,7 @@ async def store(archive: Archive, state: ArchiveState, records: Sequence[Record]
 
 
 async def listed(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
-    """Yields the segments that end at this record or later. Two nodes that sealed at once leave some that overlap."""
+    """Yields the segments that end at or after this record. Some overlap if two nodes archived concurrently."""
     state = await archive.current()
     sequence = max(sequence, state.expired + 1)
     for folder in folders(state):

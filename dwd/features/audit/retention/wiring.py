@@ -69,7 +69,10 @@ def retention_context(context: FeatureContext) -> RetentionContext:
         return len(recovery_records(context.meta.view.topology())) + restart.count()
 
     async def needed_from() -> int | None:
-        """The SIEM exporters of 1.1 cannot read sealed segments, so their records stay while one may still run."""
+        """Returns the oldest record that must not be trimmed, if any.
+
+        The SIEM exporters of 1.1 cannot read archived segments, so their records stay while such an exporter may run.
+        """
         if context.meta.version(CONTROL_GROUP) >= RENEWAL_VERSION:
             return None
         oldest_needed = await lazy.load("dwd.features.audit.siem.store:oldest_needed")

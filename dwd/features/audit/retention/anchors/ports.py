@@ -52,7 +52,7 @@ class Anchor(Protocol):
     def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
         """Yields the number and the digest of each root that the anchor holds. Raises DwError.
 
-        The newest alone would not do: whoever rewrote the trail could anchor the new one too.
+        The newest root is not enough, because someone who rewrote the log could also anchor its new root.
         """
         ...
 

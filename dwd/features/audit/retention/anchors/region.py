@@ -1,7 +1,7 @@
 """Anchors roots in another region of the federation.
 
-That region keeps only the newest root of each trail. It takes a root only if it names the one that is kept, so it never
-comes to hold a root of a rewritten trail.
+That region keeps only the newest root of each audit log. It accepts a root only if it chains to the stored one, so it
+never stores a root of a rewritten log.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ ROOTS_A_REQUEST = 200
 
 @frozen
 class AnchoredRoot:
-    """The newest root that a region holds of the asker's trail. The number is 0 while it holds none."""
+    """The newest root that a region stores for the caller's audit log. `number` is 0 if it has none."""
 
     number: int = 0
     digest: bytes = b""

@@ -51,7 +51,7 @@ class RemoteAnchor:
                     yield read_anchor(key)
 
     async def relock(self, years: int, position: Position) -> Position | None:
-        """Extends the locks of a page of roots, also of trails before a restart. Returns the next position, if any."""
+        """Extends the locks on a page of roots, including those from before a restart. Returns any next position."""
         bucket, folder = await replace(self, restarts=0)._open()  # noqa: SLF001 - of the same class
         versions, position = await bucket.versions(folder.removesuffix("/"), position, RELOCK_PAGE)
         for item in versions:

@@ -17,7 +17,7 @@ PEM_BYTES_MAX = 16_384
 MESSAGE_BYTES_MIN = 2_048
 """Every syslog receiver must accept this size (RFC 5425, section 4.3.1)."""
 ELASTIC_INDEX = "logs-dwd.audit-default"
-"""Elastic's own template makes a data stream of a name like this."""
+"""The default index. Elastic's built-in template turns a name of this form into a data stream."""
 _ENDPOINT = re.compile(r"([a-z]+)://([a-z0-9_][a-z0-9_.-]{0,252}|\[[0-9a-f:.]{2,45}\])(?::([1-9][0-9]{0,4}))?/?")
 
 
