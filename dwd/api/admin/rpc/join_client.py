@@ -23,7 +23,7 @@ ROTATED = "if the CA was rotated, create a new token with `dwctl node join-token
 
 @frozen
 class JoinResult:
-    """What the cluster answered. `certificate` and `authority` are PEM, `nodes` the gRPC addresses of the members."""
+    """The cluster's reply to a join. `certificate` and `authority` are PEM. `nodes` holds the members' addresses."""
 
     cluster: ClusterId
     certificate: bytes

@@ -55,7 +55,7 @@ def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtectio
 
 
 def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStatusReply]) -> None:
-    """Adds the protection, unless a shard is uncounted or a node runs release 1.2."""
+    """Adds the failure tolerance of stored blocks, unless a shard is uncounted or a node runs release 1.2."""
     redundancy = reply.redundancy
     if not redundancy.HasField("blocks_degraded") or not all(
         answer.redundancy.HasField("stored") for answer in answers

@@ -179,7 +179,7 @@ def _require_gone(
         )
 
 
-# -- asking ----------------------------------------------------------------------------------------------------------
+# -- collecting reports ----------------------------------------------------------------------------------------------
 
 
 async def _inspect_all(context: AdminContext) -> list[_Answer]:
@@ -340,7 +340,7 @@ async def _record(context: AdminContext, order: RecoveryOrder) -> None:
         await asyncio.sleep(RECORD_PAUSE_SECONDS)
 
 
-# -- telling ---------------------------------------------------------------------------------------------------------
+# -- building replies ------------------------------------------------------------------------------------------------
 
 
 def _map_node_names(context: AdminContext) -> dict[NodeId, str]:
@@ -367,12 +367,12 @@ def _describe_group(plan: GroupPlan, names: dict[NodeId, str]) -> pb.LostGroup:
         kept_index=plan.kept,
         losses_possible=plan.losses_possible,
     )
-    for seat in plan.voters:
+    for voter in plan.voters:
         group.voters.add(
-            node=hex_id(seat.node),
-            name=names.get(seat.node, ""),
-            replica=hex_id(seat.replica),
-            survives=seat.replica in surviving,
+            node=hex_id(voter.node),
+            name=names.get(voter.node, ""),
+            replica=hex_id(voter.replica),
+            survives=voter.replica in surviving,
         )
     for survivor in plan.survivors:
         group.survivors.add(

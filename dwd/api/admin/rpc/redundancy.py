@@ -43,6 +43,7 @@ class BucketRedundancy:
 
     @property
     def holding(self) -> int:
+        """The number of blocks that have at least the promised redundancy."""
         return sum(count for losses, count in self.survives.items() if losses >= self.promised)
 
     def less(self) -> list[tuple[int, int]]:

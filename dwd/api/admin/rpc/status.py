@@ -36,7 +36,7 @@ PAGE_BYTES = resource.getpagesize()
 
 
 class StatusServicer(Servicer):
-    """The methods of the Admin service that are called on an idle cluster too."""
+    """The status methods of the Admin service, which are called even on an idle cluster."""
 
     async def ClusterStatus(self, request: pb.ClusterStatusRequest, context: Context) -> pb.ClusterStatusReply:
         return await cluster_status(self._context)

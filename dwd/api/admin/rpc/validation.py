@@ -56,7 +56,7 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
     def __init__(self, context: AdminContext) -> None:
         self._context = context
         self._test_lock = asyncio.Lock()
-        """Tests one object at a time, because a parsed document takes ten times the memory of its bytes."""
+        """Limits rule tests to one object at a time, because parsing takes ten times a document's size in memory."""
 
     async def ListFields(self, request: pb.ListFieldsRequest, context: Context) -> pb.ListFieldsReply:
         fields = (declared_as(request.name),) if request.name else declared()

@@ -34,7 +34,7 @@ def with_pending(
     live: Sequence[JobRow],
     now_ms: int,
 ) -> ClusterSnapshot:
-    """Adds to each node the settings that have not taken effect there, and what autopilot means to do with it."""
+    """Returns the snapshot with each node's unapplied settings and its pending removal by autopilot."""
     behind = {entry.node: entry for entry in settings if entry.behind}
     dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
     waits = {

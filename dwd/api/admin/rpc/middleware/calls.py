@@ -62,7 +62,7 @@ def describe(request: Request, message: Message) -> None:
 async def unary(
     middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], Awaitable[Any]]
 ) -> Any:
-    """Runs a unary method inside the middleware chain. Raises whatever they raise."""
+    """Runs a unary method inside the middleware chain. Raises whatever the middleware or the method raises."""
     describe(request, message)
     async with middleware.passing(request):
         with serving(middleware, request):
