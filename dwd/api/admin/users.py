@@ -110,6 +110,7 @@ async def set_user(
 
 
 def require_limitable(context: AdminContext, *, admin: bool) -> None:
+    """Raises an error unless the user can be barred from creating buckets. That needs IAM and a non-admin user."""
     iam.require_active(context)
     if admin:
         hint = "attach a policy that denies s3:CreateBucket instead"

@@ -27,6 +27,6 @@ async def propose(context: AdminContext, command: ControlCommand, *, deadline: f
 async def await_version(context: AdminContext, needed: int) -> None:
     """Waits until the control group is at version `needed`, if that version will be activated automatically."""
     known = min(allowed_version(context.meta.view.topology()), AUTOMATIC)
-    wait_seconds = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
-    while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < wait_seconds:  # noqa: ASYNC110
+    deadline = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
+    while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < deadline:  # noqa: ASYNC110
         await asyncio.sleep(VERSION_LOOK_SECONDS)

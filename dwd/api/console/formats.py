@@ -82,7 +82,7 @@ def moment(unix_ms: int) -> Markup | str:
 
 
 def ago(unix_ms: int) -> Markup | str:
-    """Renders a time that the browser shows as "3 min ago" or "in 2 h", so that the part need not be sent again."""
+    """Renders a time that the browser shows as "3 min ago" or "in 2 h", so the HTML need not be resent as it ages."""
     if not unix_ms:
         return UNKNOWN
     markup = Markup('<time data-relative datetime="{0}" title="{1}">{1}</time>')

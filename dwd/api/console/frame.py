@@ -42,7 +42,7 @@ class Frame:
         self._menu = {heading: listed for heading, listed in by_section.items() if listed}
 
     async def part(self, page: Page, part: Part, view: View) -> Markup:
-        """Renders a part, or why it cannot be shown."""
+        """Renders one part of a page, or the error that prevents showing it."""
         try:
             return await self._renderer.render(page.template, part.name, await loaded(part.load(view)), view=view)
         except Exception as error:  # noqa: BLE001 - the other parts of the page are still of use

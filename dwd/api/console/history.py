@@ -19,7 +19,7 @@ STEP_SECONDS_MIN = 10
 
 @frozen
 class Recorded:
-    """The answer to some queries. Every series has a value, or None for a gap, at each of the times."""
+    """The results of metric queries. Every series has a value, or None for a gap, at each time in `unix_ms`."""
 
     unix_ms: list[int]
     results: list[Any]

@@ -51,7 +51,7 @@ class _Stream:
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class _Feed:
-    """One part at one address for one role. `at` is when `html` was rendered, in monotonic seconds."""
+    """The shared HTML of one page part, for one URL and role. `at` is its render time in monotonic seconds."""
 
     html: str | None = None
     at: float = float("-inf")

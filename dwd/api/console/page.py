@@ -57,7 +57,7 @@ class View:
     """The variables of the path, and those of the query that the page names."""
 
     async def look(self, method: str, /, **fields: object) -> Any:
-        """Reads with a method such as "Jobs/ListJobs". The answer is shared for a second, so do not change it."""
+        """Calls a read-only method such as "Jobs/ListJobs". The reply is shared for a second, so do not modify it."""
         return await self.api.look(self.peer, self.role, method, fields)
 
     async def call(self, method: str, /, **fields: object) -> Any:
@@ -96,7 +96,7 @@ class Done:
     message: str
     go_to: str = ""
     secret: str = field(default="", repr=False)
-    """The page shows it to this person once, in its element `#secret`."""
+    """A secret that the page shows once to this user, in its `#secret` element."""
 
 
 @frozen
@@ -136,17 +136,20 @@ class Page:
     """One page. The macro `page` of its template lays it out, and puts each part where it writes `parts.NAME`."""
 
     path: str
-    """Like "/ui/jobs/{job}"."""
+    """The URL path, such as "/ui/jobs/{job}"."""
     title: str
-    """It may name variables of the address, like "Job {job}"."""
+    """The page's title. It may contain URL parameters, as in "Job {job}"."""
     template: str
-    """A file in templates/, of the console or beside a feature's pages. All share one namespace, as in static/."""
+    """A file in the templates/ directory of the console or of a feature.
+
+    All those directories share one namespace, as the static/ directories do.
+    """
     section: Section | None = None
     """The menu section. An unlisted page belongs to the listed page whose path is a prefix of its own."""
     rank: int = 0
     """The menu lists a higher rank later in its section. Equal ranks have the order of the features."""
     query: tuple[str, ...] = ()
-    """The variables of the query that it reads."""
+    """The query parameters that the page reads."""
     load: Callable[[View], Awaitable[Values]] | None = None
     """Loads the arguments of the macro `page`. If it fails, an error page is shown."""
     parts: tuple[Part, ...] = ()
@@ -154,5 +157,5 @@ class Page:
     """The handlers of posted forms, keyed by the form's `action` field."""
     transfers: tuple[TransferRoute, ...] = ()
     files: tuple[str, ...] = ()
-    """Its own scripts and style sheets in static/."""
+    """The page's own scripts and style sheets in static/."""
     has_large_forms: bool = False

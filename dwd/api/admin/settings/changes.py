@@ -46,7 +46,7 @@ class Plan:
     reason: str = ""
     notes: tuple[str, ...] = ()
     pinned: bool = False
-    """The plan would mean something else on a later version, so any concurrent change makes it fail."""
+    """Whether any concurrent change makes the plan fail, because it would mean something else on a later version."""
 
 
 Planner = Callable[[Snapshot], Plan]
@@ -63,7 +63,7 @@ def parse_edit(
 ) -> SettingEdit:
     """Parses an operator's value into an edit. None unsets the setting.
 
-    Raises InvalidArgument with `code`. Calls that have a released code of their own for a bad value pass that.
+    Raises InvalidArgument with `code`. An API call passes its own code if earlier releases returned that one.
     """
     value = "" if text is None else setting.kind.store(setting.parse(text, code=code))
     return SettingEdit(key=setting.key(node=node, bucket=bucket, region=region), value=value)

@@ -73,7 +73,7 @@ def require_scope(setting: AnySetting, scope: Scope) -> None:
 
 
 def scope_words(context: AdminContext, scope: Scope) -> str:
-    """Returns "node n3", "bucket photos" or "region eu"; for the cluster, nothing."""
+    """Formats a scope as "node n3", "bucket photos" or "region eu". Returns "" for the cluster."""
     view = context.meta.view
     if scope.node is not None:
         return f"node {node_name(view.topology(), scope.node)}"

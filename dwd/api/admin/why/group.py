@@ -25,7 +25,7 @@ def explain(snapshot: ClusterSnapshot, group: GroupSnapshot, jobs: tuple[Reason,
 
 
 def reasons_of(snapshot: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
-    """Returns what a group waits for, also where no node that answered has a replica of it."""
+    """Returns what a group is waiting for, even if no responding node has a replica of it."""
     return tuple(reasons(snapshot, snapshot.group(number) or GroupSnapshot(group=number, leader="")))
 
 

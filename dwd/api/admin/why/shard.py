@@ -43,7 +43,7 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
 
 
 def unsplit(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow | None) -> Reason:
-    """Says what a shard past its limit waits for. `last` is the latest decision about it."""
+    """Explains why a shard over its limit is not split. `last` is the latest sharding decision about the shard."""
     about, number = f"shard {shard.group}, which is over its limit,", shard.group
     if rules.size_pressure(shard).share < 1 and median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
         return Reason(about=about, waits_for=f"less load: {describe(median)}", next=f"dwctl shard hot {number}")

@@ -29,7 +29,7 @@ class NodeSnapshot:
     maintenance_reason: str = ""
     failed_over: bool = False
     unapplied: tuple[str, ...] = ()
-    """The settings that have not taken effect on it; `unapplied_why` says why."""
+    """The settings that have not taken effect on this node. `unapplied_why` gives the reason."""
     unapplied_why: str = ""
     autopilot: str = ""
     """What autopilot waits for before it removes the node; empty while it is up, or autopilot is off."""
