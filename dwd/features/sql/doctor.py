@@ -1,6 +1,6 @@
 """Checks the sandbox of each node's last SQL worker. It loads no other part of SQL.
 
-Protections overlap, and `dwd.service` never has some of them. So a finding is a risk that no other protection covers.
+Protections overlap, and `dwd.service` never has some of them. A risk is reported only if no protection covers it.
 """
 
 from __future__ import annotations

@@ -57,7 +57,7 @@ _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
     "blob": (lambda text: base64.b64decode(text, validate=True), "aGVsbG8=, which is base64"),
     "null": (lambda _: None, "nothing"),
 }
-"""How each type is read, and an example."""
+"""Each type's parser and an example value."""
 TYPES = tuple(_TYPES)
 
 

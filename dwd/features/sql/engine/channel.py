@@ -117,7 +117,7 @@ def _has_event(end: socket.socket, event: int) -> bool:
 
 
 def message(shape: type[V], payload: bytes) -> V:
-    """Reads a worker's JSON."""
+    """Decodes a worker's JSON payload as the type `shape`. Raises a DwError if it is invalid."""
     try:
         return from_json(shape, payload)
     except Corrupt:
@@ -125,7 +125,7 @@ def message(shape: type[V], payload: bytes) -> V:
 
 
 def text(payload: bytes) -> str:
-    """Reads a worker's UTF-8."""
+    """Decodes a worker's UTF-8 payload. Raises a DwError if it is invalid."""
     try:
         return payload.decode()
     except UnicodeDecodeError:

@@ -107,7 +107,7 @@ class Execution:
                 self._parts.get_nowait()
             await self._source_server.close()
 
-    async def _run_protocol(self, judge: Judge) -> None:
+    async def _run_protocol(self, check_findings: Judge) -> None:
         await self._worker.line.readable()
         if self._ended:
             return
@@ -119,7 +119,7 @@ class Execution:
             )
         self._idle_bytes = anonymous_bytes(self.ready.process)
         await self._worker.line.send(Kind.ORDER, pickle.dumps(self._order))
-        judge(message(Findings, (await self._receive_frame(Kind.FINDINGS)).payload).findings)
+        check_findings(message(Findings, (await self._receive_frame(Kind.FINDINGS)).payload).findings)
         for lane in self._worker.lanes:
             _ = self._tasks.spawn(self._source_server.serve(lane), name="lane")
         self._parts.put_nowait(message(Head, (await self._receive_frame(Kind.HEAD)).payload))

@@ -31,7 +31,7 @@ from dwd.runtime.tasks import Tasks
 
 IDLE_SECONDS = 300.0
 SPARES = 2
-"""With two, the next worker starts after a query and does not compete with it."""
+"""With two spare workers, a replacement is forked after a query ends, so it does not compete with that query."""
 START_SECONDS = 30.0
 """A template process that takes this long to fork a worker is considered hung, and is replaced."""
 KEPT_FREE_BYTES = 2 * GIB
@@ -91,7 +91,7 @@ class WorkerPool:
                 async with aclosing(run.parts()) as parts:
                     yield parts
             finally:
-                await run.close()  # cancelled as a callback of the stack, it would leave its rows in a cycle
+                await run.close()  # as a stack callback, it would leave rows in a reference cycle if canceled
 
     async def close(self) -> None:
         """Ends all queries and all processes."""

@@ -32,10 +32,10 @@ class SourceServer:
         """Serves requests until the worker exits. Errors from the sources are raised, and never sent to the worker."""
         while True:
             try:
-                question = await lane.receive(LANE_BYTES_MAX)
+                request = await lane.receive(LANE_BYTES_MAX)
             except HungUp:
                 return
-            await self._answer(question, lane)
+            await self._answer(request, lane)
 
     async def close(self) -> None:
         """Ends the unfinished scans. Call it only when no socket is being served."""

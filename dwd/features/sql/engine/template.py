@@ -115,6 +115,6 @@ def _spawn(control: socket.socket, directory: Path, *, low_priority: bool) -> su
         stdout=subprocess.DEVNULL,
         pass_fds=(control.fileno(),),
         env={**inherited, "PYTHONPATH": os.pathsep.join(sys.path)},
-        # Ctrl-C is for the daemon. A session of its own would also get a share of the processors of its own.
+        # Ctrl-C is for the daemon. A separate session would also get a separate CPU share.
         process_group=0,
     )

@@ -29,7 +29,10 @@ _CLUSTER = Caller(user="", access_key="", admin=True)
 
 @frozen
 class ObjectAccess:
-    """Serves all queries of a node. Raises whatever the middleware, `Requester.require` and the object API raise."""
+    """Gives all of a node's queries access to objects.
+
+    Its methods raise the errors of the middleware, `Requester.require` and the object API.
+    """
 
     objects: Objects
     middleware: Middleware
@@ -55,7 +58,7 @@ class ObjectAccess:
     async def first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
         """Returns the first key below each prefix that has one.
 
-        Hazard: it lists with the cluster's rights, and leaves no record. The keys must not reach a caller.
+        Hazard: it lists with the cluster's rights, and is not audited. The keys must not reach a caller.
         """
         possible = (prefix for prefix in prefixes if len(prefix.encode()) <= KEY_BYTES_MAX)
         requests = (ListRequest(bucket=bucket, prefix=prefix, limit=1) for prefix in possible)

@@ -28,11 +28,11 @@ SMALL_PIECE_BYTES = 256 * KIB
 SECONDS_A_REQUEST = 0.02
 """Each request throttles queries for this long. From 50 requests a second on, they are always throttled."""
 AHEAD_SECONDS_MAX = 1.0
-"""Gateway workers report their requests once a second."""
+"""The most throttling time that can accumulate. Gateway workers report their requests once a second."""
 PASSING_ON_SECONDS = 0.000_5
 """The assumed extra cost of sending a piece to the worker."""
 WORK_SECONDS_MAX = 0.05
-"""A piece that takes longer has waited for a disk or a remote tier, which is no reason to pause longer."""
+"""Caps the work time used for pacing. A slower piece waited for a disk or remote tier, and needs no longer pause."""
 QUERY_ACTIONS = "sql:"
 """The prefix of the actions of queries. Queries do not throttle each other."""
 

@@ -1,6 +1,6 @@
 """Stores views in the control group, and decides which of them a caller may see.
 
-Invariant: a view tells nobody more than its files would. Its name and pattern are shown only to those who may list
+Invariant: a view reveals no more than its files would. Its name and pattern are shown only to those who may list
 these keys, and its columns only to those who may also read them.
 """
 
@@ -70,6 +70,8 @@ _glob = lru_cache(maxsize=VIEWS_MAX)(parse_glob)
 
 @frozen
 class KeptView:
+    """A stored view, with its creator and creation time."""
+
     view: View
     created_by: str
     created_unix_ms: int

@@ -1,7 +1,7 @@
 """Decides whether a statement may run, and says what it reads.
 
 sqlglot checks the statement type. DuckDB's parser then says which tables, functions and parameters the text names. What
-runs is the caller's own text with a few edits; the guard prints no text from a tree.
+runs is the caller's own text with a few edits; the guard never generates SQL from a syntax tree.
 
 Hazard: DuckDB turns Unicode's spaces into plain ones before it parses, except in strings. But that first pass knows no
 block comments and no escapes. After /* it's */ it takes code for strings and strings for code, and alters values.
