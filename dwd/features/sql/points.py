@@ -1,4 +1,4 @@
-"""Where other features add system tables."""
+"""Defines the extension point through which other features add system tables."""
 
 from __future__ import annotations
 

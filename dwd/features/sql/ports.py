@@ -32,18 +32,19 @@ class Requester:
     role: Role | None
     """The role of an operator or of an operator's token. It is None for a user."""
     confirm: Callable[[], Awaitable[None]]
-    """Raises Unauthenticated once their key, token or certificate is no longer in force."""
+    """Raises Unauthenticated once the sender's key, token or certificate is no longer valid."""
     scopes: tuple[TokenScope, ...] = ()
     """The scopes that restrict a user's token. Empty means unrestricted."""
     accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
     """Callbacks that reauthorize each access of the query. An API that retains results collects them here."""
 
     def remember(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
+        """Stores the callback `judge` that reauthorizes an access, if `accesses` is being collected."""
         if self.accesses is not None:
             self.accesses[name] = judge
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
-        """Raises PermissionDenied unless their role and their token allow it for the keys that begin with `start`."""
+        """Raises PermissionDenied unless the sender's role and token allow `need` on the key prefix `start`."""
         require(TokenRole.READER if self.role is None else TokenRole(self.role), self.scopes, need, bucket, start)
 
 
@@ -77,7 +78,7 @@ class Tables(Protocol):
 
 @frozen
 class Sources:
-    """All that one query can reach."""
+    """The catalog, files and system tables that one query can access."""
 
     catalogue: Catalogue
     files: Files

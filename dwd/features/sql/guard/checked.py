@@ -22,7 +22,7 @@ class Vocabulary:
     qualifiers: frozenset[tuple[str, ...]] = frozenset()
     """The allowed qualifiers of a table or view, such as ("public",). The guard rewrites them to "main"."""
     relations: frozenset[tuple[str, ...]] = frozenset()
-    """Further tables, in each way that they may be written, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
+    """Additional tables, in every allowed spelling, such as ("pg_catalog", "pg_class") and ("pg_class",)."""
     functions: frozenset[str] = frozenset()
     """Refused functions that the dialect has replaced with harmless ones. They are allowed without a qualifier."""
     table_functions: frozenset[str] = frozenset()
@@ -50,9 +50,9 @@ class Checked:
     values: Mapping[str, Value] = field(repr=False)
     """The values that `text` needs, by name. For DESCRIBE, a value that was not given is None."""
     parameters: tuple[str, ...]
-    """The names of the caller's parameters: numbers in their order, names as they first appear."""
+    """The caller's parameter names. Numbered parameters are sorted, and named ones are in order of first appearance."""
     explain: Mode | None
-    """EXPLAIN or ANALYZE, if the caller wrote so before the query. `text` is the query alone."""
+    """EXPLAIN or ANALYZE, if the statement has that prefix. `text` excludes the prefix."""
     tree: Node
     """The query as DuckDB has parsed it, before calls of `read` and qualifiers are replaced."""
     tables: tuple[Table, ...]

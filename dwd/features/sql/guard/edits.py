@@ -28,7 +28,7 @@ def edited(text: str, edits: Sequence[Edit]) -> str:
 
 
 def origin(text: str, edits: Sequence[Edit], offset: int) -> int:
-    """Returns the index in the caller's text of the byte `offset` of the edited `text`."""
+    """Maps a byte offset in the edited `text` to a character index in the original text."""
     index = len(text.encode()[:offset].decode(errors="ignore"))
     for edit in edits:
         if index < edit.start:

@@ -29,12 +29,12 @@ _FILE_WORDS = ("read_", "parquet_", "glob", "sniff_", "_scan")
 
 
 def refusal_of_scalar(name: str) -> str:
-    """Returns why a scalar or aggregate function is refused, or nothing."""
+    """Returns why a scalar or aggregate function is forbidden, or an empty string if it is allowed."""
     return "it is internal to the engine" if name.startswith(_INTERNAL) else REFUSED.get(name, "")
 
 
 def instead_of_table_function(name: str) -> str:
-    """Returns the hint for a table function that is not on the list."""
+    """Returns the error hint for a table function that is not on the allowlist."""
     if any(word in name for word in _FILE_WORDS):
         return "use read('bucket/prefix/*.parquet') to read Parquet, CSV and JSON from buckets"
     return f"allowed table functions: read, {', '.join(sorted(TABLE_FUNCTIONS))}"

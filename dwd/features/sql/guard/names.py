@@ -1,6 +1,6 @@
 """Checks every table and function that DuckDB's tree names, and collects the sources of a query.
 
-Hazard: a name that is taken for a WITH query here, and looked up in the catalogue by DuckDB, would go unchecked. So a
+Hazard: a name mistaken for a WITH query here, but looked up in the catalogue by DuckDB, would go unchecked. So a
 WITH query is visible exactly where DuckDB sees it: after its definition, and in the recursive half of itself.
 """
 

@@ -55,7 +55,7 @@ def read_of(call: Node, name: str, values: Mapping[str, Value], position: int) -
 
 
 def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
-    """Returns the edit that puts the name of the read's view in the place of its call."""
+    """Returns the edit that replaces a `read(...)` call with its view's name. `found` holds the query's tokens."""
     first = bisect_left(found, read.position - 1, key=lambda token: token.start)
     depth, start = 0, -1
     for index in range(first, len(found) - 1):
@@ -71,7 +71,7 @@ def replacement(call: Node, read: Read, found: Sequence[Token]) -> Edit:
 
 
 def url_reads(tables: Sequence[Node], found: Sequence[Token], at: Callable[[int], int]) -> list[tuple[Read, Edit]]:
-    """Returns a read for each table that is written as a URL, with the edit that puts its view in that place."""
+    """Returns a `Read` for each table that is written as a URL, with the edit that replaces the URL with its view."""
     places: dict[Token, tuple[str, str]] = {}
     for table in tables:
         url = table["table_name"]

@@ -111,7 +111,7 @@ _IN_TEXT: dict[Technique, tuple[str, ...]] = {
     Technique.ENCODING: (rf" or \w+ = HEX {_CLOSE}(?:; )?CUT ",),
 }
 
-# Clients that browse the catalogue write these too, so they count only in a query that began with something else.
+# Clients that browse the catalogue write these too, so they count only if the query first reads other tables.
 _BESIDE_DATA: dict[Technique, tuple[str, ...]] = {
     Technique.UNION: (
         rf" {_PASTED_UNION}(?:(?:null , )+null |N , (?:N , )+N ){_CLOSE}from dual ",
@@ -140,7 +140,7 @@ _IN_VALUE: dict[Technique, tuple[str, ...]] = {
     Technique.ERROR: (rf"^ S {_CLOSE}(?:\|\||\+) \( select ", rf"{_JOINED}{_ANY}*{_SERVER}"),
 }
 
-# No sentence has these, so they count however the value begins.
+# Ordinary prose never contains these, so they count however the value begins.
 _UNMISTAKABLE: dict[Technique, tuple[str, ...]] = {
     Technique.TAUTOLOGY: (rf" (?:and|or|where|when|\w+ \() {_OPEN}PROBE ",),
     Technique.UNION: (rf" {_UNION}(?:{_LITERAL}, )*{_LITERAL}CUT ",),

@@ -1,13 +1,13 @@
 """Reduces SQL, or a fragment of it, to its skeleton. Spacing, case, comments and the values of literals drop out.
 
-A skeleton is tokens with one space before and after each. Words and signs are in lower case. These stand for more:
+A skeleton is tokens with one space before and after each. Words and signs are in lower case. Special symbols:
 
     S, N, P, Q    a string, a number, a parameter, a quoted name
-    TRUE, FALSE   what query builders write for them, such as 1=1 and 1=0
+    TRUE, FALSE   constant conditions as query builders write them, such as 1=1 and 1=0
     SAME, OTHER   any other comparison of two literals, or of a name with itself, that holds or does not hold
     PROBE         a comparison of two literals as scanners write it, such as 4711=4712 and 'abc'='abc'
     CHAR, HEX     a letter written as its code, and a text written as 0x...
-    CUT           a comment that ends the text and says nothing
+    CUT           a comment that ends the text and has no meaningful content
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ _IDIOMS = frozenset({"0", "1", "2"})
 _EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
 _SWITCHES = frozenset({"true", "false", "yes", "no", "y", "n", "on", "off", "none", "null"})
 _MEANINGFUL = re.compile(r"[A-Z]?[a-z]{2,}|[A-Z]{2,}|20[0-3][0-9]|[^-_ /]*+[-_ /].*+")
-"""A word, a year or a date. Scanners draw their letters and digits at random."""
+"""Matches a word, a year or a date. Attack scanners use random letters and digits instead."""
 _SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
 _SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
 _LETTER_CODES = frozenset(str(ord(letter)) for letter in string.ascii_letters + string.digits)
@@ -78,7 +78,7 @@ class Skeleton:
     disguised: bool
     """Whether comments replace spaces or contain MySQL code."""
     swallows: bool
-    """A comment hides the closing quote of a string."""
+    """Whether a comment hides the closing quote of a string."""
     operands: tuple[str, ...]
     """The right-hand operands of comparisons, as written."""
     patterns: tuple[str, ...]
@@ -100,7 +100,7 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
         comment = text[token.start :] if ends else token.text
         touches = bool(code) and code[-1].end == token.start
         swallows = swallows or bool(quoted and _SWALLOWS.match(comment))
-        # On a line of its own, a comment that says nothing is a ruler.
+        # On a line of its own, an empty comment is just a separator.
         empty = _SAYS_NOTHING.match(comment) and not (code and "\n" in text[max(code[-1].end, last) : token.start])
         cut = not token.closed or bool(empty or (touches and _HIDES_CLAUSE.match(comment)))
         if ends:

@@ -1,6 +1,6 @@
 """Asks DuckDB's parser what a text means. It is the parser that will run the text, so the two cannot disagree.
 
-The connection is the guard's own. It is empty, reaches nothing, and gets the text only as the value of a parameter.
+The guard has its own connection. It has no data or external access, and gets the text only as a parameter value.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ _PLAIN = re.compile(r"[\w./:@-]*+")
 
 
 def inspect(statement: Statement) -> tuple[InjectionFinding, ...]:
-    """Returns what looks like an injection. It takes linear time, and raises nothing."""
+    """Returns the suspected SQL injections in the statement. It takes linear time, and raises nothing."""
     techniques = _scan_text(statement.text[:TEXT_BYTES_MAX]) | _scan_script(statement)
     findings = [InjectionFinding(technique=technique) for technique in sorted(techniques)]
     named = ((name, text) for name, value in statement.parameters.items() for text in _extract_strings(value))
@@ -56,7 +56,7 @@ def _scan_operands(skeleton: Skeleton) -> set[Technique]:
 
 
 def _scan_script(statement: Statement) -> set[Technique]:
-    """Looks for statements that were pasted behind a value. Each later query is also inspected when its turn comes."""
+    """Looks for statements that were injected after a value. Each later query is also inspected when it runs."""
     if not statement.following:
         return set()
     skeleton = skeleton_of((statement.text + statement.following)[:TEXT_BYTES_MAX])
