@@ -54,7 +54,7 @@ class Verb(StrEnum):
     MOVE = "MOVE"
     UNLISTEN = "UNLISTEN"
     UNLOCK = "SELECT 1"
-    """Pools release all advisory locks whenever they take a connection back. A session never holds one."""
+    """Connection pools release all advisory locks when they reclaim a connection. A dwd session never holds any."""
 
 
 @frozen
@@ -103,7 +103,7 @@ _FIRST_WORDS = frozenset(
 
 
 def command_at(text: str, start: int) -> tuple[Command, int] | None:
-    """Returns the command that begins at `start`, and where the next statement begins. None stands for a query."""
+    """Parses the command at `start`, and returns it with the next statement's offset. Returns None for a query."""
     offset = next_statement(text, start)
     if offset == len(text):
         return Command(verb=Verb.EMPTY), offset
@@ -111,7 +111,7 @@ def command_at(text: str, start: int) -> tuple[Command, int] | None:
     while (token := _TOKEN.match(text, offset, end)) and token[1] not in {";", ""} and len(words) < TOKENS_MAX:
         word, offset = token[1], token.end()
         if word[0] in "'\"":
-            # The forms see a stand-in, so that nothing between quotes can look like a keyword.
+            # The patterns see a placeholder, so that nothing between quotes can look like a keyword.
             quoted[f"${len(words)}"] = word[1:-1].replace(word[0] * 2, word[0])
             word = f"${len(words)}"
         words.append(word.lower())
@@ -124,7 +124,7 @@ def command_at(text: str, start: int) -> tuple[Command, int] | None:
 
 
 def next_statement(text: str, start: int) -> int:
-    """Skips semicolons, spaces and comments."""
+    """Returns the offset of the next statement, skipping semicolons, spaces and comments."""
     match = _NOTHING.match(text, start, start + CHARACTERS_MAX)
     # A comment that the limit has cut short must not be taken to end there.
     return start if match is None or match.end() == start + CHARACTERS_MAX else match.end()

@@ -27,12 +27,12 @@ _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
 def copy_options(text: str) -> CopyOptions:
-    """Reads what follows STDOUT. Raises InvalidArgument."""
+    """Parses the options that follow STDOUT. Raises InvalidArgument."""
     if len(text) > CHARACTERS_MAX:
         raise _invalid(f"COPY options can be at most {CHARACTERS_MAX:,} characters long")
     try:
         given = _parse_options(deque(token for token in tokens(text) if token.kind is not Kind.COMMENT))
-        values = {name: each[0] for name, each in given.items()}
+        values = {name: option_values[0] for name, option_values in given.items()}
         form, header = CopyFormat(values.get("format", "text").lower()), BOOLEANS[values.get("header", "f").lower()]
     except (LookupError, ValueError):
         raise _invalid("cannot parse the COPY options") from None

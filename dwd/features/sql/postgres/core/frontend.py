@@ -171,6 +171,7 @@ class Cursor:
         return None if size == -1 else self.take(size)
 
     def count(self, most: int) -> range:
+        """Reads an item count of at most `most`, and returns a range of that length."""
         count = self.number(_SHORT)
         if count > most:
             raise Failure.TOO_LONG.error(f"a message lists {count} parameters or columns; the limit is {most}")

@@ -23,11 +23,11 @@ from dwd.features.sql.postgres.core.settings import DEFAULTS, SETTINGS, timeout_
 from dwd.features.sql.postgres.core.types import BY_NAME, TEXT, type_of
 
 ROWS_COUNTED_MAX = 5_000
-"""Rows are counted on the event loop, so a large batch is cut in several steps."""
+"""The most rows counted in one step. Counting runs on the event loop, so a large batch takes several steps."""
 READ_AHEAD_BYTES = 256 * KIB
 """The bytes that a cursor prefetches when declared. A smaller result then holds no query slot and has no deadline."""
 COMMITTED, INNERMOST = -1, sys.maxsize
-"""The depth of a cursor that has outlived its transaction, and that of a portal which any error closes."""
+"""Special portal depths: for a cursor that has outlived its transaction, and for a portal that any error closes."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -56,7 +56,7 @@ Steps: TypeAlias = Generator[bytes | Run | Stop, Part | None, T]
 class Prepared:
     text: str
     command: Command | None
-    """It is None for a query and for COPY. For COPY and DECLARE, `text` is the query inside."""
+    """The session command, or None for a query or COPY. For COPY and DECLARE, `text` is the inner query."""
     copy: CopyOptions | None = None
     following: str = ""
     oids: tuple[int, ...] = ()
@@ -75,14 +75,14 @@ class Prepared:
                 pass
             yield Stop(run)
         given = self.oids + (0,) * (len(head.parameters) - len(self.oids))
-        # A parameter without a type becomes text, which is as open as a literal.
+        # A parameter without a type becomes text, which converts as freely as a literal.
         inferred = {parameter.name: BY_NAME.get(parameter.type, TEXT) for parameter in head.parameters}
         self.oids = tuple(oid or inferred.get(str(number), TEXT).oid for number, oid in enumerate(given, 1))
         yield backend.parameter_description(self.oids)
         yield backend.NO_DATA if self.copy or (self.command and self.text) else self.promise(head.columns, ())
 
     def promise(self, columns: Sequence[Column], binary: tuple[bool, ...]) -> bytes:
-        """Returns the description of the columns, and remembers it."""
+        """Encodes the description of the columns, and remembers their types in `promised`."""
         description = backend.row_description(columns, spread(binary, len(columns))) if columns else backend.NO_DATA
         self.promised = _oids(columns)
         return description
@@ -120,12 +120,12 @@ class Portal:
     binary: tuple[bool, ...] = ()
     size: int = 0
     cursors: tuple[str, ...] = ()
-    """The names of the cursors that were open when it was made."""
+    """The names of the cursors that were open when the portal was created."""
     position: int = 0
     """The number of rows consumed."""
     past_end: bool = False
     hold: bool = False
-    """It is a cursor WITH HOLD."""
+    """Whether the portal is a cursor WITH HOLD."""
     depth: int = INNERMOST
     """A rollback that leaves this many savepoints or fewer closes the cursor."""
     _settings: Mapping[str, str] = field(default_factory=dict)

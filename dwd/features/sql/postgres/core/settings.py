@@ -30,11 +30,11 @@ class SessionSetting:
     default: str
     description: str
     accepts: str = ""
-    """A regular expression for the values that SET takes, in any case. Without one the setting cannot be set."""
+    """A case-insensitive regular expression for the values that SET accepts. If empty, the setting is read-only."""
     constant: bool = False
     """Whether all accepted values are equivalent to the default, so that the value never changes."""
     reported: bool = False
-    """The client is told the value at the start, and of each change."""
+    """Whether the value is sent to the client at startup and after each change."""
 
 
 def _define_fixed(
@@ -136,7 +136,7 @@ def at_startup(
 ) -> dict[str, str]:
     """Returns the settings with which a session begins. Raises NotFound and InvalidArgument.
 
-    Drivers send their machine's time zone unasked. That is ignored, and only a zone among the options counts.
+    Drivers send their machine's time zone by default. That is ignored; only a zone in the `options` parameter applies.
     """
     if parameters.get("database", "") != DATABASE:
         raise Failure.NO_SUCH_DATABASE.error(f"the only database is {DATABASE}")

@@ -1,7 +1,7 @@
 """Splits a client's text into statements, and finds the query inside DECLARE and COPY.
 
 Invariants: the guard checks every query that is found here, so a wrong split cannot make anything else run. Spaces
-stand for the text before a query, so that the position of an error is the client's.
+replace the text before a query, so that error positions match the client's text.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from dwd.features.sql.postgres.core.copy_options import copy_options, identifier
 from dwd.features.sql.postgres.core.portals import Prepared, Steps
 
 TOKENS_A_STEP = 32
-"""The text is read on the event loop, which gets a turn between steps."""
+"""The number of tokens read between yields to the event loop."""
 OUTER_TOKENS_MAX = 64
 """DECLARE and COPY need no more tokens outside brackets."""
 
