@@ -76,7 +76,7 @@ class Link(asyncio.Protocol):
         """Answers an SSLRequest. Raises InvalidArgument and OSError.
 
         Hazard: bytes that came in the clear must never count as if they had come through TLS (CVE-2021-23214). So
-        nothing is awaited between the look at the inbox and the switch.
+        nothing is awaited between checking the inbox and switching to TLS.
         """
         if len(self.inbox):
             raise violation("received unencrypted data after the TLS request")

@@ -1,7 +1,7 @@
 """SCRAM-SHA-256, with and without channel binding, for the secrets of access keys.
 
 Invariants: the challenge is the same for keys that exist and keys that do not. Every failure costs one derivation, so
-its time tells nothing either. Each exchange has a new nonce, so a recorded proof is of no use.
+its timing reveals nothing either. Each exchange has a new nonce, so a recorded proof is of no use.
 Source: RFC 5802, RFC 7677; RFC 5929 for tls-server-end-point.
 """
 
@@ -64,7 +64,7 @@ class Exchange:
             channel_binding=("tls-server-end-point", self._binding) if self._binding else None,
             s_nonce=self._nonce,
         )
-        # The name counts for nothing here. scramp refuses the empty one of libpq, and takes long to prepare a long one.
+        # The user name is unused. scramp rejects libpq's empty name, and is slow to prepare a long name.
         # The proof still covers what the client has sent.
         server.set_client_first(_NAME.sub(",n=*", self._first))
         server.client_first_bare = self._first.split(",", 2)[2]

@@ -23,7 +23,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.runtime.tasks import Tasks
 
 SESSIONS_SHARE = 0.75
-"""The rest of the connections is for clients who sign in or cancel."""
+"""The share of connections that sessions may use. The rest are reserved for sign-ins and cancel requests."""
 CALLER_SHARE = 0.5
 """One user or operator's token gets at most this share of the sessions."""
 
@@ -49,7 +49,7 @@ class PostgresServer:
         self.gate = ConnectionLimiter("postgres", ConnectionLimits(connections=most, per_address=most), means.clock)
         self._listener = Listener(
             self.gate,
-            lambda place: Link(place, lambda link: self._tasks.spawn(self._serve(link), name="connection")),
+            lambda permit: Link(permit, lambda link: self._tasks.spawn(self._serve(link), name="connection")),
             host=options.host,
             port=options.port,
             clock=means.clock,
@@ -73,8 +73,8 @@ class PostgresServer:
         try:
             await self._listener.close()
             self._draining = True
-            for conversation in self._sessions.values():
-                conversation.leave()
+            for handler in self._sessions.values():
+                handler.leave()
             if self._sessions:
                 with suppress(TimeoutError):
                     await asyncio.wait_for(self._emptied.wait(), drain_seconds)
@@ -83,8 +83,8 @@ class PostgresServer:
 
     def accounts_changed(self) -> None:
         """Ends the sessions whose keys or tokens were revoked, also those that are idle."""
-        for conversation in self._sessions.values():
-            conversation.doubt()
+        for handler in self._sessions.values():
+            handler.doubt()
 
     async def _serve(self, link: Link) -> None:
         farewell: DwError | None = stopping()
@@ -107,21 +107,21 @@ class PostgresServer:
             if (cancelled := self._sessions.get(opening.key)) is not None:
                 cancelled.cancel()
             return
-        visitor = await self._authenticator.sign_in(link, opening)
+        client = await self._authenticator.sign_in(link, opening)
         settings = at_startup(
             opening.parameters,
             self._context.time_zones,
             infer_types=self._options.infer_parameter_types,
             dialect=self._options.choose_dialect(),
         )
-        self._require_room(visitor.request.who)
+        self._require_room(client.request.who)
         link.admit()
         # Clients take the first half for a process id, which must be positive. It is as secret as the second.
         key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
-        conversation = self._sessions[key] = SessionHandler(link, visitor, self._context)
+        handler = self._sessions[key] = SessionHandler(link, client, self._context)
         try:
             await link.send(backend.key_data(key))
-            await conversation.serve(settings, self._options.idle_seconds)
+            await handler.serve(settings, self._options.idle_seconds)
         finally:
             del self._sessions[key]
             if self._draining and not self._sessions:
@@ -136,7 +136,7 @@ class PostgresServer:
         )
         if len(self._sessions) >= most:
             raise Failure.BUSY.error(f"this node already has {most} sessions", hint=hint)
-        own = sum(conversation.who == who for conversation in self._sessions.values())
+        own = sum(handler.who == who for handler in self._sessions.values())
         if own >= most * CALLER_SHARE:
             raise Failure.BUSY.error(f"{who} already has {own} sessions on this node", hint=hint)
 

@@ -28,7 +28,7 @@ from dwd.features.sql.postgres.ports import Accounts
 from dwd.features.sql.postgres.sign_in import SignedInClient
 
 RUNS_MAX = 4
-"""Each portal that is suspended holds a batch of rows."""
+"""The limit on a session's unfinished queries. Each suspended portal holds a batch of rows."""
 STEPS_A_TURN = 32
 """A pipeline or a script of commands lets other work run after this many steps."""
 STEP_BYTES = 64
@@ -95,12 +95,12 @@ class SessionContext:
 class SessionHandler:
     def __init__(self, link: Link, visitor: SignedInClient, means: SessionContext) -> None:
         self.who = visitor.request.who
-        self._link, self._visitor, self._context = link, visitor, means
+        self._link, self._client, self._context = link, visitor, means
         self._runs: dict[Run, RunningQuery] = {}
         self._current: RunningQuery | None = None
         self._needs_recheck = self._leaving = self._cancelled = False
         self._answered = True
-        """The last message was one that is answered with ReadyForQuery."""
+        """Whether the last message was of a type that is answered with ReadyForQuery."""
         self._steps = 0
         self._expires_unix_ms = visitor.expires_unix_ms
         self._heard_at = self._queried_at = means.clock.monotonic()
@@ -138,7 +138,7 @@ class SessionHandler:
     async def _receive_frame(self, idle_seconds: float) -> Frame:
         while True:
             await self._require_credential()
-            # A pool's pings keep a connection open, but they are no sign of a person.
+            # A pool's pings keep a connection open, but do not count as user activity for logoff.
             ends_at = min(self._heard_at + idle_seconds, self._queried_at + self._context.logoff_seconds())
             if (left := ends_at - self._context.clock.monotonic()) <= 0:
                 raise Failure.IDLE.error("the session was idle for too long")
@@ -192,7 +192,7 @@ class SessionHandler:
             self._needs_recheck = False
             try:
                 await self._authenticate("")
-            except Unavailable:  # each query looks again
+            except Unavailable:  # each query checks again
                 if self._seconds_until_expiry() <= 0:
                     raise
 
@@ -200,10 +200,10 @@ class SessionHandler:
         return (self._expires_unix_ms - self._context.clock.unix_ms()) / 1_000
 
     async def _authenticate(self, purpose: str) -> Requester:
-        first = self._visitor.request
+        first = self._client.request
         request = first.next(first.action, first.effect)
         request.id, request.headers = secrets.token_hex(8), {PURPOSE_HEADER: purpose} if purpose else {}
-        identity = await self._context.accounts.identify(request, self._visitor.secret)
+        identity = await self._context.accounts.identify(request, self._client.secret)
         self._expires_unix_ms = identity.expires_unix_ms
         return identity.requester
 

@@ -94,7 +94,7 @@ class Authenticator:
             raise
         async with self._middleware.passing(request):
             pass
-        # Only now: the signature would tell a guesser who is locked out that a guess was right.
+        # Sent last, because the signature would tell a locked-out attacker that a guess was right.
         await link.send(signed + backend.AUTHENTICATED)
         return SignedInClient(request=request, secret=secret, expires_unix_ms=identity.expires_unix_ms)
 
@@ -116,7 +116,7 @@ class Authenticator:
 
 
 def wrong_password() -> DwError:
-    """Returns the one answer for a key or token that is unknown, and for a wrong secret."""
+    """Returns the error that is used both for an unknown key or token and for a wrong secret."""
     return Failure.WRONG_PASSWORD.error("incorrect user or password")
 
 

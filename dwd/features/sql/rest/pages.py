@@ -69,7 +69,7 @@ class _Result:
 
 
 class Pages:
-    """The results of one node."""
+    """Stores one node's paginated results."""
 
     def __init__(self, kept_seconds: float = KEPT_SECONDS) -> None:
         self._kept_seconds = kept_seconds
@@ -77,7 +77,7 @@ class Pages:
         """The results, least recently used first."""
 
     async def first(self, parts: AsyncIterator[Part], request: Request, page_rows: int, accesses: Accesses) -> bytes:
-        """Takes a whole answer, and returns its first page. Raises what the query raises, and Busy."""
+        """Consumes a whole query result, and returns its first page. Raises the query's errors, and Busy."""
         columns, lines = list[SqlResultColumn](), bytearray()
         while not isinstance(part := await anext(parts), Summary):
             if isinstance(part, Head):
@@ -164,9 +164,9 @@ async def _reauthorize(result: _Result) -> None:
     clock = asyncio.get_running_loop().time
     if (began := clock()) < result.judged_until:
         return
-    for judge in result.accesses:
+    for reauthorize in result.accesses:
         with suppress(NotFound):  # deleting a file withdraws no right
-            await judge()
+            await reauthorize()
     result.judged_until = clock() + max(JUDGED_SECONDS, clock() - began)
 
 

@@ -1,6 +1,6 @@
 """Streams a query result. The HTTP status waits for the first rows, so early failures get an error response.
 
-Invariants: a stream that fails later cannot be taken for whole. JSON lines end in an error instead of a summary. Arrow
+Invariants: a stream that fails later cannot pass as complete. JSON lines end in an error instead of a summary. Arrow
 ends in the middle of a message, and its connection is broken.
 """
 

@@ -21,7 +21,7 @@ class State(StrEnum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Entry:
-    """Describes one query, and changes until that ends. It holds neither literals nor the values of parameters."""
+    """One query's history entry, updated until the query ends. It holds no literals or parameter values."""
 
     id: str
     user: str
@@ -34,6 +34,6 @@ class Entry:
     rows: int = 0
     scanned_bytes: int = 0
     code: str = ""
-    """The code of the error that ended it."""
+    """The code of the error that ended the query."""
     techniques: tuple[Technique, ...] = ()
     """The SQL injection techniques that were detected."""

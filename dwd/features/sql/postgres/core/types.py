@@ -82,7 +82,7 @@ BY_NAME = {kind.name: kind for kind in _build_types()}
 BY_OID = {kind.oid: kind for kind in BY_NAME.values()}
 TEXT, JSON = BY_NAME["text"], BY_NAME["json"]
 
-_STANDS_FOR = {
+_DUCKDB_TYPES = {
     "bool": ("BOOLEAN",),
     "bytea": ("BLOB",),
     "int2": ("TINYINT", "UTINYINT", "SMALLINT"),
@@ -99,7 +99,7 @@ _STANDS_FOR = {
     "uuid": ("UUID",),
     "json": ("JSON",),
 }
-_OF_DUCKDB = {duckdb: BY_NAME[name] for name, each in _STANDS_FOR.items() for duckdb in each}
+_OF_DUCKDB = {duckdb: BY_NAME[name] for name, duckdb_names in _DUCKDB_TYPES.items() for duckdb in duckdb_names}
 
 
 def type_of(duckdb: str) -> PgType:
