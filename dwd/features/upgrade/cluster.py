@@ -23,8 +23,9 @@ from dwd.runtime.observability.query import NODE, NOW, Match, Matcher, MetricHis
 METRICS_SECONDS = 5.0
 _REQUESTS, _DURATION, _OPERATION = "dwd.gateway.requests", "dwd.gateway.request.duration", "operation"
 _WORK = "dwd.gateway.work.duration"
-"""Excludes time spent waiting for clients. Nodes before 1.3 lack it, so it is queried separately, and _DURATION is the
-fallback.
+"""The latency metric that excludes time spent waiting for clients.
+
+Nodes before 1.3 lack it, so it is queried separately, and _DURATION is the fallback.
 """
 _OUR_FAULT = "50[0234]"
 """Excludes status 501, which means that the client requested an unimplemented feature."""

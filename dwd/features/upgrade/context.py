@@ -29,7 +29,7 @@ class UpgradeContext:
     method: Method
     """How nodes change their binary if the upgrade's spec names no method."""
     switcher: Callable[[Method], Switcher]
-    """Raises InvalidArgument for a method that this node is not set up for."""
+    """Returns the switcher for a method. Raises InvalidArgument if this node is not set up for that method."""
 
     def deadline(self) -> float:
         return self.clock.monotonic() + CALL_SECONDS

@@ -103,14 +103,16 @@ class NodeUpgrader:
     async def passages(self) -> dict[str, NodeUpgrade]:
         """Returns the node upgrades in this direction, keyed by node name."""
         return {
-            one.node: one for one in await self._context.store.passages(self._upgrade.number) if one.back == self._back
+            progress.node: progress
+            for progress in await self._context.store.passages(self._upgrade.number)
+            if progress.back == self._back
         }
 
     async def begin(self, wave: Sequence[NodeSnapshot], *, short: int) -> None:
         """Starts a wave. A node that is down, or already runs the release, skips the handover."""
         now_ms = self._clock.unix_ms()
         for node in wave:
-            installation = await self._look(node)
+            installation = await self._read_installation(node)
             is_again = installation is not None and str(installation.active) == self.release
             passage = NodeUpgrade(
                 node=node.name,
@@ -132,7 +134,7 @@ class NodeUpgrader:
             snapshot = await self._context.cluster.snapshot()
             passages = [progress for progress in passages if progress.under_way and progress.node in snapshot.nodes]
             if any(progress.stage is Stage.LEAVING for progress in passages):
-                passages = await self._leave(passages, snapshot)
+                passages = await self._hand_off_nodes(passages, snapshot)
                 continue
             moved = [await self._advance(progress, snapshot) for progress in passages]
             passages = [passage for passage, _ in moved]
@@ -150,9 +152,9 @@ class NodeUpgrader:
         if node.child_failure and node.child_failure_age_seconds * 1000 <= now_ms - passage.began_unix_ms:
             return f"its {node.child_failure}"
         has_restarted = node.uptime_seconds * 1000 < now_ms - passage.stage_unix_ms
-        return _find_fault(passage, await self._look(node)) if has_restarted else ""
+        return _find_fault(passage, await self._read_installation(node)) if has_restarted else ""
 
-    async def _leave(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
+    async def _hand_off_nodes(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
         names = [passage.node for passage in passages if passage.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]
         await announce(self._context, self._job, going, self.release)
@@ -169,7 +171,7 @@ class NodeUpgrader:
         """Returns the updated node upgrade, and what it waits for if its stage did not change."""
         node, now = snapshot.nodes[passage.node], self._clock.monotonic()
         waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
-        installation = await self._look(node)
+        installation = await self._read_installation(node)
         if fault := _find_fault(passage, installation):
             return await self.fail(passage, fault), ""
         if passage.stage is Stage.SWITCHING:
@@ -209,7 +211,10 @@ class NodeUpgrader:
         return f"{node.name} is not running {self.release} yet", False
 
     async def _confirm_lease(self) -> None:
-        """Asks the control group: a stalled runner may not know yet that its job was cancelled or taken over."""
+        """Raises LeaseLost unless the control group confirms this runner's lease.
+
+        A stalled runner may not know yet that its job was canceled or taken over.
+        """
         row = await self._context.live_job(self._job.id)
         if row is None or row.epoch != self._job.fence.epoch:
             raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
@@ -254,8 +259,10 @@ class NodeUpgrader:
         if left is not None and (waiting.least_left is None or left < waiting.least_left):
             waiting.least_left, waiting.since = left, self._clock.monotonic()
 
-    async def _look(self, node: NodeSnapshot) -> Installation | None:
-        """Treats an unreachable supervisor as absent: the daemon itself still reports its release."""
+    async def _read_installation(self, node: NodeSnapshot) -> Installation | None:
+        """Returns the node's installation, or None if its supervisor is unreachable. The daemon still reports its
+        release.
+        """
         with suppress(DwError):
             return await self._switcher.look(node.row)
         return None
@@ -309,7 +316,7 @@ async def announce(context: UpgradeContext, job: RunningJob, nodes: Collection[N
 
 
 async def withdraw(context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False) -> None:
-    """Withdraws the notices about one node, or about all. With `own`, those of other jobs stay."""
+    """Withdraws the restart notices of one node, or of all nodes. With `own`, withdraws only this job's notices."""
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     for kind in reversed(_KINDS):
         for absence in absences(topology, kind).values():

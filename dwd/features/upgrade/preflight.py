@@ -40,7 +40,7 @@ PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
 AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
 ROUNDS = 8
-"""Nodes are examined in so many rounds, so that most replicas of a group or a block are undisturbed."""
+"""The number of rounds in which nodes are examined, so that most replicas of a group or block stay undisturbed."""
 TURN_SECONDS = 25.0
 """Nodes still waiting after this time are examined together, because each may need all of EXAMINE_SECONDS."""
 
@@ -60,7 +60,10 @@ class Preflight:
         self._survey, self._meta, self._dr, self._vitals = survey, survey.meta, dr, vitals
 
     async def findings(self, spec: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
-        """Returns one finding for each check. Raises InvalidArgument, and Unavailable without a copy of control."""
+        """Runs all checks, and returns one result per check.
+
+        Raises InvalidArgument, or Unavailable without a local replica of the control group.
+        """
         target = Release.parse(spec.target)
         checks.check_waivers(spec.waived)
         rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural(row.name))
@@ -165,28 +168,28 @@ async def _inspect_node(row: NodeRow, target: Release, switcher: Switcher) -> No
 
 async def _inspect_fetching_node(row: NodeRow, target: Release, switcher: Switcher) -> NodeInspection:
     """Inspects a node, retrying while the release is being fetched. On a timeout, reports the last error."""
-    silence = "no response"
+    last_error = "no response"
     with suppress(TimeoutError):
         async with asyncio.timeout(EXAMINE_SECONDS):
             while True:
                 try:
                     return NodeInspection(node=row.name, fitness=await switcher.examine(row, target))
                 except DwError as error:
-                    silence = error.message
+                    last_error = error.message
                     if not isinstance(error, Unavailable):
                         break
                 await asyncio.sleep(AGAIN_SECONDS)
-    return NodeInspection(node=row.name, silence=silence)
+    return NodeInspection(node=row.name, silence=last_error)
 
 
 async def _run_checks(
-    seconds: float, judge: Callable[[], Awaitable[list[PreflightResult]]], *judged: Check
+    seconds: float, run: Callable[[], Awaitable[list[PreflightResult]]], *covered: Check
 ) -> list[PreflightResult]:
     try:
         async with asyncio.timeout(seconds):
-            return await judge()
+            return await run()
     except TimeoutError:
         why = f"no response within {seconds:.0f} s"
     except DwError as error:
         why = error.message
-    return [checks.unknown(check, why) for check in judged]
+    return [checks.unknown(check, why) for check in covered]

@@ -100,11 +100,11 @@ class RollKind:
         async with abort.stopping_on_error(self._context, job):
             upgrade = await abort.held(self._context, job)
             if not upgrade.going_back:
-                if (trouble := await self._step(job, upgrade)) is None:
+                if (failure := await self._step(job, upgrade)) is None:
                     return
-                if not trouble.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
-                    raise await abort.stop(self._context, job, upgrade, trouble.reason)
-                turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=trouble.reason)
+                if not failure.ours or (upgrade.soaked and upgrade.order.on_failure is OnFailure.STOP):
+                    raise await abort.stop(self._context, job, upgrade, failure.reason)
+                turned = replace(upgrade, phase=Phase.ROLLING_BACK, going_back=True, reason=failure.reason)
                 upgrade = await abort.keep(self._context, job, turned)
             raise _make_rolled_back_error(await abort.roll_back(self._context, job, upgrade))
 
@@ -121,8 +121,8 @@ class RollKind:
         rollout = Rollout(self._context, job, upgrade)
         if job.step_name == WAVES:
             if upgrade.phase is Phase.ROLLING:
-                if trouble := await rollout.run():
-                    return trouble
+                if failure := await rollout.run():
+                    return failure
                 await node_upgrader.withdraw(self._context, job)
                 await abort.keep(self._context, job, replace(upgrade, phase=Phase.UPGRADED))
             return None
@@ -134,8 +134,8 @@ class RollKind:
 
     async def _soak(self, job: RunningJob, upgrade: Upgrade, rollout: Rollout) -> RolloutFailure | None:
         # An earlier runner may have found the canary at fault, and died before it turned back.
-        if trouble := await rollout.failure():
-            return trouble
+        if failure := await rollout.failure():
+            return failure
         verdict = await Soak(self._context, job, upgrade).verdict()
         if not verdict.passed:
             return await rollout.fail(upgrade.canary, verdict.text)
@@ -148,7 +148,7 @@ class RollKind:
         if not planned.number:
             self._require_not_finalized(planned)
             row = await self._context.live_job(job.id)
-            # Whoever waives the budget knows of trouble, some of which may lie in this very minute.
+            # A waived error budget implies known errors, some of which may fall in the current minute.
             since = minute + MINUTE if Check.ERROR_BUDGET in planned.order.waived else minute
             await self._store.open(job, replace(planned, by=row.asked_by if row else "", judged_since=since))
             return
@@ -157,7 +157,7 @@ class RollKind:
             if old.job == job.id:
                 return old
             abort.require_held_by(old, planned.job)
-            # What stopped it is in this minute, and has been dealt with.
+            # Skip the current minute: it may contain the fault that stopped the upgrade, which is now handled.
             phase = Phase.ROLLING if old.soaked else Phase.CANARY
             return replace(old, phase=phase, job=job.id, reason="", judged_since=minute + MINUTE)
 
@@ -270,7 +270,7 @@ def _make_rolled_back_error(upgrade: Upgrade) -> DwError:
 
 @frozen
 class SoakResult:
-    """`text` is the fault of a canary that has failed, and the evidence of one that has passed."""
+    """The outcome of the canary's soak. `text` describes the fault if it failed, or the evidence if it passed."""
 
     passed: bool
     text: str

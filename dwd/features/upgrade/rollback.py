@@ -246,4 +246,4 @@ def is_raised(upgrade: Upgrade) -> bool:
 
 
 def _get_version(release: str) -> int:
-    return next(one.version for one in SERIES if one.name == Release.parse(release).series)
+    return next(series.version for series in SERIES if series.name == Release.parse(release).series)

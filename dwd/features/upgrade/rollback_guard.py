@@ -18,7 +18,7 @@ from dwd.objects.deleted_keys import KIND as DELETED_KEYS
 
 @frozen(kw_only=False)
 class RollbackGuard:
-    """Wraps the rollback of migrations with the checks that the kinds declare, and with cleanups."""
+    """Reverts migrations after running each stored data kind's rollback checks, and cleans up leftover data."""
 
     migrations: Downgrader
     dr: DrContext

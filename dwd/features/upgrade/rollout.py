@@ -129,8 +129,8 @@ class Rollout:
     async def _detect_failure(
         self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot
     ) -> RolloutFailure | None:
-        if (trouble := self._find_recorded_failure(passages)) or self._back or not passages:
-            return trouble
+        if (failure := self._find_recorded_failure(passages)) or self._back or not passages:
+            return failure
         for name, passage in passages.items():
             runs = snapshot.nodes[name].release
             is_again = runs == self._upgrade.source and passage.job != self._job.id  # resuming asks for another try
@@ -166,7 +166,7 @@ class Rollout:
         others = [node.name for node in nodes if not self._must_stay(node)] or list(pending)
         failed = [name for name in others if name in forward and forward[name].stage is not Stage.DONE]
         sequence, goal = self._context.sequence(order.method, back=self._back), self._cluster.weakest_goal()
-        if self._back and not failed and sequence is None:  # beside a broken node, no other may be spared
+        if self._back and not failed and sequence is None:  # a broken node blocks all other restarts
             failed = [node.name for node in nodes if node.name in others and _is_broken(snapshot, node)]
         wave = next_wave(snapshot, failed or others, goal=goal, at_once=order.at_once, sequence=sequence)
         while len(wave) > 1 and (not_healthy(snapshot) or await self._find_objection(wave, forced=False)):

@@ -53,7 +53,7 @@ class UpgradeStore:
         return next(reversed(await self.history()), None)
 
     async def require_newest(self) -> Upgrade:
-        """Raises NotFound where the cluster was never upgraded."""
+        """Returns the newest upgrade. Raises NotFound if the cluster was never upgraded."""
         if (upgrade := await self.newest()) is None:
             raise NotFound(
                 "upgrade.none",
@@ -123,7 +123,7 @@ class UpgradeStore:
 
 
 def require_closed(upgrade: Upgrade | None) -> None:
-    """Raises Conflict for an upgrade that is open."""
+    """Raises Conflict if the upgrade is still unfinished."""
     if upgrade is None or not upgrade.is_open:
         return
     began = f"{upgrade.by} started an upgrade to {upgrade.order.target} at {format_time(upgrade.started_unix_ms)}"

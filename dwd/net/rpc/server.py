@@ -211,7 +211,7 @@ def _build_tls_config(credential: Credential) -> grpc.ServerCertificateConfigura
 
 
 def cannot_listen(address: str) -> DwError:
-    """Return why nothing can listen at `host:port`. It asks the system, since gRPC only says that it could not bind."""
+    """Returns an error that says why `address` cannot be bound. It retries the bind, because gRPC gives no cause."""
     host, _, port = address.rpartition(":")
     try:
         family, kind, protocol, _, target = socket.getaddrinfo(

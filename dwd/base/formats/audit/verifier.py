@@ -52,7 +52,7 @@ _RECORD_HEAD = struct.Struct(f">xBQ48sBQ{len(TEXTS)}H")
 
 
 def _line(*fields: str) -> re.Pattern[bytes]:
-    """Lines are matched and not parsed, so that no field can be added, or be there twice."""
+    """Compiles a pattern for one JSON line. Matching instead of parsing rejects extra and duplicate fields."""
     return re.compile((r"\{" + ",".join(fields) + r"\}").encode())
 
 
@@ -95,7 +95,7 @@ class Fault(Enum):
 
 
 class Broken(Exception):
-    """The first fault of a file. Nothing behind it was looked at."""
+    """The first fault in a file. The rest of the file was not checked."""
 
     def __init__(self, fault: Fault, line: int, what: str) -> None:
         super().__init__(f"{fault.value} in line {line}: {what}")
@@ -104,7 +104,7 @@ class Broken(Exception):
 
 @dataclass
 class Summary:
-    """What a sound file holds."""
+    """The summary of a file that passed verification."""
 
     cluster: str = ""
     first: int = 0
@@ -114,7 +114,7 @@ class Summary:
     rooted: int = 0
     """The last record that a root in the file covers."""
     anchors: int | None = None
-    """How many of the roots were held against an anchor. It is None if no anchor was given."""
+    """The number of roots that were compared with an anchor, or None if no anchor was given."""
     unchecked: int = 0
     """How many anchored roots the file does not hold."""
     selection: str = ""
@@ -139,7 +139,7 @@ class Summary:
 
 
 class Verifier:
-    """Takes a file in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
+    """Verifies a file in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
 
     `anchors` are numbers and digests of roots, as they are kept outside the cluster. The file has to hold the newest
     of them, unless it is `partial`. `kept` is given the canonical bytes and the hash of every record.
@@ -169,15 +169,15 @@ class Verifier:
 
     def feed(self, data: bytes) -> None:
         *lines, self._rest = (self._rest + data).split(b"\n")
-        at = 0
-        while at < len(lines):
-            end = self._records(lines, at) if self._line and not self._closed else at
-            if end == at:
+        index = 0
+        while index < len(lines):
+            end = self._records(lines, index) if self._line and not self._closed else index
+            if end == index:
                 self._line += 1
-                self._check_non_record_line(lines[at])
+                self._check_non_record_line(lines[index])
                 end += 1
-            self._file.update(b"\n".join(lines[at:end]) + b"\n")
-            at = end
+            self._file.update(b"\n".join(lines[index:end]) + b"\n")
+            index = end
         if len(self._rest) > LINE_BYTES_MAX:
             raise Broken(Fault.MALFORMED, self._line + 1, "the line is too long")
 
@@ -193,21 +193,21 @@ class Verifier:
         return summary
 
     def _records(self, lines: list[bytes], start: int) -> int:
-        """Checks the records from `start` on. Returns the index of the first line that is none."""
+        """Checks the records from `start` on. Returns the index of the first line that is not a record."""
         plain, pack, peaks, kept = _PLAIN_RECORD.fullmatch, _RECORD_HEAD.pack, self._peaks, self._kept
-        for at in range(start, len(lines)):
-            line = lines[at]
+        for index in range(start, len(lines)):
+            line = lines[index]
             # Most texts have no escapes but those of quotes. Masking these is twice as fast as parsing them.
             masked = line.replace(b'\\"', _MASK) if _BACKSLASH in line else line
             escaped = _BACKSLASH in masked
-            found = _ESCAPED_RECORD.fullmatch(line) if escaped else plain(masked)
-            if found is None:
-                return at
+            match = _ESCAPED_RECORD.fullmatch(line) if escaped else plain(masked)
+            if match is None:
+                return index
             self._line += 1
-            number, unix_ms, *texts, stamp, node, previous, claimed = found.groups()
+            number, unix_ms, *texts, stamp, node, previous, claimed = match.groups()
             sequence, chain = int(number), a2b_hex(stamp + node + previous)
             try:
-                texts = [_unescaped(text) for text in texts] if escaped else texts
+                texts = [_unescape(text) for text in texts] if escaped else texts
                 joined = b"".join(texts) if escaped or masked is line else b"".join(texts).replace(_MASK, b'"')
                 encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + joined
             except (ValueError, struct.error):
@@ -230,7 +230,7 @@ class Verifier:
         return len(lines)
 
     def _check_gap(self, sequence: int, previous: bytes) -> None:
-        """Judges a record that does not follow from the one before. Only the first may, and those of a selection."""
+        """Rejects a record that does not follow its predecessor, unless it is the first or part of a selection."""
         summary = self._summary
         if (summary.proof and not summary.records) or (summary.selection and sequence > self._sequence + 1):
             return
@@ -241,34 +241,34 @@ class Verifier:
 
     def _check_non_record_line(self, line: bytes) -> None:
         summary = self._summary
-        if self._line == 1 and (found := _HEADER.fullmatch(line)):
-            summary.cluster, summary.first, summary.last = found[1].decode(), int(found[2]), int(found[3])
-            summary.selection = found[4].decode(errors="replace")
+        if self._line == 1 and (match := _HEADER.fullmatch(line)):
+            summary.cluster, summary.first, summary.last = match[1].decode(), int(match[2]), int(match[3])
+            summary.selection = match[4].decode(errors="replace")
             self._sequence = summary.rooted = summary.first - 1
-        elif self._line == 1 and (found := _PROOF.fullmatch(line)):
+        elif self._line == 1 and (match := _PROOF.fullmatch(line)):
             summary.proof = True
-            self._path = [a2b_hex(found[1][at : at + 64]) for at in range(0, len(found[1]), 64)]
+            self._path = [a2b_hex(match[1][at : at + 64]) for at in range(0, len(match[1]), 64)]
         elif self._line == 1:
             raise self._error(Fault.MALFORMED, f"this is not a JSON Lines export of format {FORMAT!r}")
         elif self._closed:
             raise self._error(Fault.MALFORMED, "unexpected data after the signed last line")
-        elif found := _ROOT.fullmatch(line):
-            self._signed_root(found)
-        elif not summary.proof and (found := _CLOSING.fullmatch(line)):
-            self._close(a2b_hex(found[1]), a2b_hex(found[2]))
+        elif match := _ROOT.fullmatch(line):
+            self._check_root(match)
+        elif not summary.proof and (match := _CLOSING.fullmatch(line)):
+            self._close(a2b_hex(match[1]), a2b_hex(match[2]))
         else:
             raise self._error(Fault.MALFORMED, "the line is neither a record nor a root")
 
-    def _signed_root(self, found: re.Match[bytes]) -> None:
-        summary, number, first, last = self._summary, int(found[1]), int(found[3]), int(found[4])
-        stamp, tree, head, previous, signature = map(a2b_hex, found.groups()[4:])
-        message = _ROOT_PREFIX + found[2] + struct.pack(">QQQ", number, first, last) + stamp + tree + head + previous
+    def _check_root(self, match: re.Match[bytes]) -> None:
+        summary, number, first, last = self._summary, int(match[1]), int(match[3]), int(match[4])
+        stamp, tree, head, previous, signature = map(a2b_hex, match.groups()[4:])
+        message = _ROOT_PREFIX + match[2] + struct.pack(">QQQ", number, first, last) + stamp + tree + head + previous
         self._require_signed(signature, message, f"root {number}")
         if summary.proof:
-            self._prove(first, last, tree)
-            summary.cluster = found[2].decode()
+            self._check_proof(first, last, tree)
+            summary.cluster = match[2].decode()
         else:
-            self._link(number, first, last, previous)
+            self._check_root_link(number, first, last, previous)
             # Of a root that began before the file there is only its head, to which the chain leads.
             if head != self._hash or (first >= summary.first and tree != _tree_root(self._peaks)):
                 raise self._error(Fault.MERKLE_ROOT_MISMATCH, f"root {number} does not match the records")
@@ -281,13 +281,13 @@ class Verifier:
         self._leaves = 0
         self._peaks.clear()
 
-    def _link(self, number: int, first: int, last: int, previous: bytes) -> None:
+    def _check_root_link(self, number: int, first: int, last: int, previous: bytes) -> None:
         if last != self._sequence or max(first, self._summary.first) != self._summary.rooted + 1:
             raise self._error(Fault.SEQUENCE_GAP, f"root {number} covers {first} to {last}, not the preceding records")
         if (self._root or first == 1) and (number, previous) != (self._root + 1, self._root_digest):
             raise self._error(Fault.CHAIN_LINK_BROKEN, f"root {number} does not link to root {self._root}")
 
-    def _prove(self, first: int, last: int, tree: bytes) -> None:
+    def _check_proof(self, first: int, last: int, tree: bytes) -> None:
         if self._summary.records != 1 or not first <= self._sequence <= last:
             raise self._error(Fault.SEQUENCE_GAP, "a proof must have one record, covered by its root")
         index, end, node = self._sequence - first, last - first, self._hash
@@ -340,7 +340,7 @@ def read_key(text: str) -> bytes:
 
 
 def parse_key(text: str) -> bytes:
-    """Raises ValueError."""
+    """Parses a key of 64 hex digits. Raises ValueError."""
     key = bytes.fromhex(text)
     if len(key) != 32:
         raise ValueError("a key must have 64 hex digits")
@@ -349,10 +349,10 @@ def parse_key(text: str) -> bytes:
 
 def read_anchor(name: str) -> tuple[int, bytes]:
     """Reads NUMBER-DIGEST, also as the name of an anchor's file. Raises ValueError."""
-    found = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)*", name)
-    if found is None:
+    match = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)*", name)
+    if match is None:
         raise ValueError("an anchor must have the form NUMBER-DIGEST")
-    return int(found[1]), bytes.fromhex(found[2])
+    return int(match[1]), bytes.fromhex(match[2])
 
 
 def read_chunks(path: Path) -> Iterator[bytes]:
@@ -379,7 +379,7 @@ def main() -> int:
     return 0
 
 
-def _unescaped(text: bytes) -> bytes:
+def _unescape(text: bytes) -> bytes:
     return str(json.loads(b'"' + text + b'"')).encode() if b"\\" in text else text
 
 

@@ -165,7 +165,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
     )
     if shown is not None:
         read_cached = partial(store.known_passages, view, shown.number)
-        passages = (
+        node_upgrades = (
             read_cached() if stale else (await _read_fresh_or_cached(store.passages(shown.number), read_cached))[0]
         )
         reply.upgrade.CopyFrom(upgrade_info(shown))
@@ -175,7 +175,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
             )
         if reply.way_back.startswith("open"):
             reply.way_back = UNCHECKED if stale else await describe_obstacle(context.jobs) or reply.way_back
-        reply.passages.extend(map(_encode_node_upgrade, passages))
+        reply.passages.extend(map(_encode_node_upgrade, node_upgrades))
     return reply
 
 
@@ -204,15 +204,15 @@ def upgrade_info(upgrade: Upgrade) -> pb.UpgradeInfo:
     )
 
 
-def _encode_node_upgrade(passage: NodeUpgrade) -> pb.UpgradePassage:
+def _encode_node_upgrade(node_upgrade: NodeUpgrade) -> pb.UpgradePassage:
     return pb.UpgradePassage(
-        node_name=passage.node,
-        release=passage.release,
-        back=passage.back,
-        stage=passage.stage,
-        began_unix_ms=passage.began_unix_ms,
-        seconds={stage: took / 1000 for stage, took in passage.took_ms.items()},
-        reason=passage.reason,
+        node_name=node_upgrade.node,
+        release=node_upgrade.release,
+        back=node_upgrade.back,
+        stage=node_upgrade.stage,
+        began_unix_ms=node_upgrade.began_unix_ms,
+        seconds={stage: took / 1000 for stage, took in node_upgrade.took_ms.items()},
+        reason=node_upgrade.reason,
     )
 
 

@@ -127,14 +127,16 @@ def quorum(picture: SurvivalSnapshot) -> PreflightResult:
 
     A failure can be waived only if the cluster is too small ever to pass.
     """
-    now = LossAnalysis(picture)
-    if stopped := now.now().stopped:
+    analysis = LossAnalysis(picture)
+    if stopped := analysis.now().stopped:
         faults = [f"{group_name(group)} has no quorum" for group in stopped]
         return failed(Check.QUORUM, faults, "see `dwctl raft status`", waivable=False)
-    fatal = now.fatal_to_groups(Goal.NODE)
+    fatal = analysis.fatal_to_groups(Goal.NODE)
     if not fatal:
         return passed(Check.QUORUM, "every group keeps quorum with any one node down")
-    faults = [f"{group_name(group)} loses quorum without {now.named(Goal.NODE, node)}" for group, node in fatal.items()]
+    faults = [
+        f"{group_name(group)} loses quorum without {analysis.named(Goal.NODE, node)}" for group, node in fatal.items()
+    ]
     if fatal.keys() <= LossAnalysis(picture, mended=True).fatal_to_groups(Goal.NODE).keys():
         return failed(Check.QUORUM, faults, "use at least three voters; with fewer, clients must wait during a restart")
     return failed(Check.QUORUM, faults, "a voter is unhealthy: see `dwctl raft status`", waivable=False)
@@ -281,7 +283,7 @@ class NodeInspection:
     installation: Installation | None = None
     fitness: Fitness | None = None
     silence: str = ""
-    """Why a call of the switcher failed."""
+    """The error message of the failed inspection, or empty if it succeeded."""
 
 
 def versions(

@@ -39,7 +39,10 @@ class NodeSnapshot:
 
     @property
     def is_down(self) -> bool:
-        """True only if the control group agrees. One late answer may just mean that the caller is busy."""
+        """Whether the node is unresponsive and the control group marks it down.
+
+        One late response is not enough, because it may just mean that the caller is busy.
+        """
         return not self.answers and self.row.liveness is Liveness.DOWN
 
     @property
@@ -81,7 +84,7 @@ class ClusterSnapshot:
 def not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: Mapping[GroupId, int]) -> str:
     """Returns why the node cannot serve as before, or an empty string.
 
-    `marks` are the commit indexes at some moment after its start. Under load it never reaches the current ones.
+    `marks` are the commit indexes at some moment after the node started. Under load it never reaches the current ones.
     """
     if not node.answers:
         return f"{node.name} is not responding"

@@ -39,7 +39,7 @@ class Phase(StrEnum):
     CANARY = "canary"
     ROLLING = "rolling"
     STOPPED = "stopped"
-    """It waits for an operator to resume it or roll it back."""
+    """The upgrade waits for an operator to resume it or roll it back."""
     UPGRADED = "upgraded"
     """Every node runs the new release, and a rollback is still possible."""
     FINALIZING = "finalizing"
@@ -91,7 +91,7 @@ class Straggler:
     Any later switch cancels the request, so that it cannot undo an operator's switch.
     """
     ordered: bool = False
-    """The switch is known to have been ordered."""
+    """Whether the switch is known to have been requested."""
     tries: int = 0
     """The number of hook calls so far. Switches through a supervisor are not counted."""
 
@@ -106,11 +106,11 @@ class Upgrade:
     """The release that the nodes ran before, and that a rollback brings back."""
     phase: Phase
     job: int = 0
-    """The job that works on it now, or did last."""
+    """The ID of the current or most recent job of this upgrade."""
     by: str = ""
     started_unix_ms: int = 0
     phase_unix_ms: int = 0
-    """When it entered its phase."""
+    """When the upgrade entered its current phase."""
     reason: str = ""
     """Why the upgrade stopped or was rolled back."""
     canary: str = ""
@@ -153,17 +153,17 @@ class Stage(StrEnum):
     LEAVING = "leaving"
     """The node transfers its leaderships and leaves the load balancers."""
     SWITCHING = "switching"
-    """It drains its connections, stops, and starts with the other release."""
+    """The node drains its connections, stops, and starts with the other release."""
     CATCHING_UP = "catching up"
     HEALING = "healing"
-    """It serves again, and gets the fragments that it missed."""
+    """The node serves again, and receives the fragments that it missed."""
     DONE = "done"
     FAILED = "failed"
 
 
 @frozen
 class NodeUpgrade:
-    """One node's change of release. An upgrade keeps the latest of each node in each direction."""
+    """One node's change of release. An upgrade keeps the latest record per node and direction."""
 
     node: str
     """The node's name."""
@@ -173,13 +173,13 @@ class NodeUpgrade:
     stage: Stage = Stage.LEAVING
     began_unix_ms: int = 0
     stage_unix_ms: int = 0
-    """When it entered its stage."""
+    """When the node entered its current stage."""
     took_ms: Mapping[str, int] = field(default_factory=dict)
     """The duration of each completed stage, keyed by stage name."""
     reason: str = ""
-    """Why it failed."""
+    """Why the node's upgrade failed."""
     job: int = 0
-    """The job that worked on it last. Only a later one tries a failed node again."""
+    """The job that last worked on this node. Only a later job retries a failed node."""
     switched_unix_ms: int | None = None
     """The supervisor's last switch time beforehand. Once it changes, the switch is not requested again."""
     crashes_before: int | None = None

@@ -2,9 +2,9 @@
 
 The order is decided anew before each wave, because leaderships move:
 
-1. A zone that was begun is finished first. The zone of control's leader comes last.
+1. A zone that was begun is finished first. The zone of the control group's leader comes last.
 2. In a zone, nodes that lead few groups come before those that lead many.
-3. The leader of control comes last of all, and alone.
+3. The control group's leader comes last of all, and alone.
 
 A wave lies within one domain whose loss every bucket is meant to survive. It never holds over a third of the nodes.
 """

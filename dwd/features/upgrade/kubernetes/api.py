@@ -24,7 +24,7 @@ from dwd.net.http.tls import client_context
 
 CALL_SECONDS = 10.0
 ANSWER_BYTES_MAX = 4 << 20
-"""Above the largest object that Kubernetes stores."""
+"""The response size limit, which exceeds the largest object that Kubernetes stores."""
 REASON_CHARACTERS_MAX = 400
 FIELD_MANAGER = "dwd"
 

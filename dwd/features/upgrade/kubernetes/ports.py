@@ -8,7 +8,7 @@ from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
 
 
 class ApiServer(Protocol):
-    """Every call names one object, so that the chart can grant rights by name. Every call has a deadline.
+    """The Kubernetes API. Every call has a deadline and names one object, so the chart can grant rights by name.
 
     Raises NotFound, Conflict (the object has changed), PermissionDenied, InvalidArgument and Unavailable.
     """

@@ -2,7 +2,7 @@
 
 Invariants:
 * each migration is applied once and in order, which every group enforces itself (`dwd.meta.core.migrations`);
-* control changes its version first in both directions, because features read it and the other groups follow it;
+* the control group changes its version first in both directions, because features read it and the others follow;
 * a rollback ends only when no replica and no log holds anything of a later version.
 """
 
@@ -80,7 +80,7 @@ class MigrationEngine:
         return await self._ask(group)
 
     async def ledgers(self) -> dict[GroupId, Ledger]:
-        """Returns the ledger of every group."""
+        """Returns the migration history of every group."""
         for _ in range(SURVEYS_MAX):
             with suppress(WrongShard):
                 return {group: await self.ledger(group) for group in self._list_groups(await self._topology())}
@@ -104,7 +104,7 @@ class MigrationEngine:
         for group in sorted(groups):
             if job is not None:
                 await job.report()
-            outcomes[group] = await self._rehearse(group, versions)
+            outcomes[group] = await self._dry_run_group(group, versions)
         rows, seconds = (
             sum(outcome.rows for outcome in outcomes.values()),
             sum(outcome.seconds for outcome in outcomes.values()),
@@ -127,7 +127,9 @@ class MigrationEngine:
         behind = [
             row.name
             for row, reply in replies.items()
-            if row.version_newest < self.newest or isinstance(reply, VersionRefused) or _lacks(reply, self.newest)
+            if row.version_newest < self.newest
+            or isinstance(reply, VersionRefused)
+            or _lacks_version(reply, self.newest)
         ]
         if behind:
             message = f"version {self.newest} is not supported by {', '.join(behind)}"
@@ -248,7 +250,7 @@ class MigrationEngine:
                 return f"{row.name} has not truncated its logs yet: {error.message}"
         return ""
 
-    async def _rehearse(self, group: GroupId, replies: Mapping[NodeRow, NodeVersions | DwError]) -> DryRunResult:
+    async def _dry_run_group(self, group: GroupId, replies: Mapping[NodeRow, NodeVersions | DwError]) -> DryRunResult:
         holders = [
             (replica.leads, row.node)
             for row, reply in replies.items()
@@ -318,7 +320,7 @@ def _describe_revert(migration: Description) -> str:
     return f"revert {migration}"
 
 
-def _lacks(reply: NodeVersions | DwError, version: int) -> bool:
+def _lacks_version(reply: NodeVersions | DwError, version: int) -> bool:
     return isinstance(reply, NodeVersions) and version not in reply.checksums
 
 

@@ -56,7 +56,9 @@ class MigratingMeta(Protocol):
 
 
 class MigratingNodes(Protocol):
-    """The methods of `dwd.features.upgrade.migrations.local.LocalMigrations`, on any node. Each has a deadline.
+    """Asks any node to report its versions (`tell`), dry-run migrations (`rehearse`) or truncate logs (`cut_logs`).
+
+    The node serves these calls with `dwd.features.upgrade.migrations.local.LocalMigrations`. Each call has a deadline.
 
     A daemon of release 1.0 answers with VersionRefused.
     """

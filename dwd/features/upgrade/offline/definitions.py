@@ -22,13 +22,13 @@ class Batches:
 
 @frozen
 class Way:
-    """The statements that take a database from one format to its neighbor."""
+    """The SQL statements that migrate a database to the next or the previous format."""
 
     prepare: tuple[LiteralString, ...] = ()
     batches: Batches | None = None
     finish: tuple[LiteralString, ...] = ()
     verify: LiteralString
-    """Selects whatever is wrong afterwards. One row fails the migration."""
+    """A query for errors in the result. The migration fails if it returns any row."""
 
 
 @frozen

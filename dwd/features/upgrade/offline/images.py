@@ -33,7 +33,10 @@ _TAKEN = "taken"
 
 
 class Images:
-    """Takes images within `imaging`. Its methods block, and raise NoSpace image.too_large and StorageFailed."""
+    """Takes file snapshots (images) inside an `imaging` block.
+
+    Its methods block, and raise NoSpace image.too_large and StorageFailed.
+    """
 
     def __init__(self, directory: Path, budget_bytes: int) -> None:
         self.directory = directory
@@ -45,11 +48,11 @@ class Images:
             return self._take(source, name)
 
     def of_database(self, original: Path, name: str) -> Path:
-        """Returns an image of a SQLite database as of one commit.
+        """Takes a snapshot of a SQLite database as of one commit, and returns its path.
 
-        A read transaction is held meanwhile. Whatever a checkpoint moves into the file then stays in the write-ahead
-        log as well, and that is taken last. A database that its daemon locks for itself is taken without: its image
-        may be damaged.
+        A read transaction stays open meanwhile. Pages that a checkpoint moves into the file thus remain in the
+        write-ahead log, which is copied last. If the daemon locks the database exclusively, no transaction is possible,
+        and the snapshot may be damaged.
         """
         with _translate_errors(original), original.open("rb") as source, ExitStack() as stack:
             with suppress(apsw.Error):

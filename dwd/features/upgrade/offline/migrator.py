@@ -1,14 +1,14 @@
 """Brings the stores and the settings file of one node to the formats that its cluster's active version allows.
 
-Invariants: migrations run in order and once, because each store tells its own format. A store that fails keeps no
-other waiting, and stays usable: a binary reads every format that it can migrate from.
+Invariants: migrations run in order and once, because each store records its format. A store that fails does not block
+the others, and stays usable: a binary reads every format that it can migrate from.
 
 Each SQLite file is migrated while nothing uses it, on a working copy beside it that takes its place at the end.
 
     NAME              the store; nothing is written to it
     NAME.migrating    the working copy; its table `migrating` says where it came from, and how far the work is
 
-Invariants: the store is whole in the one format or the other, whatever fails. A batch and its cursor are one
+Invariants: the store is intact in the old or the new format, whatever fails. A batch and its cursor are one
 transaction, so the work goes on after a crash at any row. A copy is begun anew if the store has changed since.
 """
 
@@ -83,7 +83,7 @@ class Migrator:
     by: str
 
     def migrate(self, stores: Sequence[Store], version: int, direction: Direction) -> list[Run]:
-        """Moves the stores toward `version`, in one direction only. The caller holds the claim on the data."""
+        """Moves the stores toward `version`, in one direction only. The caller holds the data directory's lock."""
         runs = [run for store in stores for run in self._migrate(store, version, direction, self.history)]
         if direction is Direction.BACKWARD:
             # A crash leaves working copies, and rows of what never took effect. A device that is gone leaves rows too.

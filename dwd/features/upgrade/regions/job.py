@@ -116,17 +116,17 @@ class _RolloutRun:
 
     async def travel(self, name: str) -> None:
         """Takes the region through every stage of its upgrade. Raises Conflict if it was rolled back."""
-        leg = await self._read_step(name)
-        while leg.stage is not RegionStage.DONE:
-            progress = await self._ask(name, SteerRegion(warrant=self._warrant, percent=leg.percent))
+        step = await self._read_step(name)
+        while step.stage is not RegionStage.DONE:
+            progress = await self._ask(name, SteerRegion(warrant=self._warrant, percent=step.percent))
             if progress.phase == Phase.ROLLED_BACK:
                 message = f"region {name} was rolled back: {progress.reason}"
                 raise Conflict("upgrade.rolled_back", message, hint=f"see `dwctl upgrade status` in {name}")
-            blocker = await self._look(leg, progress)
+            blocker = await self._advance_step(step, progress)
             await self._job.report(blocker=blocker)
             if blocker:
                 await self._job.wait(LOOK_SECONDS)
-            leg = await self._read_step(name)
+            step = await self._read_step(name)
 
     async def end(self, reason: str) -> None:
         """Releases all claims. Raises a retryable error only for a region whose traffic may still be reduced."""
@@ -141,7 +141,7 @@ class _RolloutRun:
             if begun:
                 await self._note(leg, stage=RegionStage.FAILED, reason=reason)
 
-    async def _look(self, leg: RegionStep, progress: RegionProgress) -> str:
+    async def _advance_step(self, leg: RegionStep, progress: RegionProgress) -> str:
         """Advances the region's step if possible, or else returns what it is waiting for."""
         match leg.stage:
             case RegionStage.WAITING:

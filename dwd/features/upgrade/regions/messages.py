@@ -15,7 +15,7 @@ class RegionPlan:
     """The reply of a region whose pre-flight checks allow the upgrade."""
 
     upgraded: bool = False
-    """It runs the release already."""
+    """Whether the region already runs the release."""
     warnings: tuple[str, ...] = ()
 
 

@@ -1,6 +1,6 @@
 """Tells load balancers which share of its usual clients this region should get.
 
-It reads this node's copy of control, so it answers at once, and also without a quorum.
+It reads the local replica of the control group, so it answers at once, even without a quorum.
 """
 
 from __future__ import annotations

@@ -83,9 +83,9 @@ def unpack(wheel: Path, root: Path) -> None:
     try:
         with zipfile.ZipFile(wheel) as archive:
             for entry in archive.infolist():
-                if entry.is_dir() or (place := _place(entry.filename)) is None:
+                if entry.is_dir() or (relative_path := _place(entry.filename)) is None:
                     continue
-                target = root / _PACKAGES / place
+                target = root / _PACKAGES / relative_path
                 target.parent.mkdir(parents=True, exist_ok=True)
                 with archive.open(entry) as source, target.open("wb") as out:
                     shutil.copyfileobj(source, out)

@@ -86,13 +86,15 @@ class Examiner:
     async def _run_cached(self, slot: Slot) -> Fitness:
         """Reads the cache key before the run, so that a change during the run invalidates the result."""
         installed = slot.path.lstat()
-        grounds = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
+        cache_key = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_digest, self._watched))
         passed = self._passed
-        if passed is not None and passed.grounds == grounds and self._clock.monotonic() < passed.until:
+        if passed is not None and passed.grounds == cache_key and self._clock.monotonic() < passed.until:
             return passed.fitness
         self._passed = None
         if not (fitness := await self._run(slot)).faults:
-            self._passed = _Passed(fitness=fitness, grounds=grounds, until=self._clock.monotonic() + REMEMBERED_SECONDS)
+            self._passed = _Passed(
+                fitness=fitness, grounds=cache_key, until=self._clock.monotonic() + REMEMBERED_SECONDS
+            )
         return fitness
 
     async def _run(self, slot: Slot) -> Fitness:

@@ -75,7 +75,7 @@ class ReleaseDirectory:
         return releases_among(folder.parent.name for folder in self.root.glob("*/bin"))
 
     def place(self, release: Release) -> Slot:
-        """Returns where the release is, or would be."""
+        """Returns the release's slot, whether or not the release is installed."""
         return Slot(release=release, path=self.root / str(release))
 
     def slot(self, release: Release) -> Slot:
@@ -89,7 +89,10 @@ class ReleaseDirectory:
         return self.place(release)
 
     def trusted(self) -> dict[str, bytes]:
-        """Returns the keys by name. Raises SafetyRefused where others could have put one there, InvalidArgument."""
+        """Returns the trusted public keys by name.
+
+        Raises SafetyRefused if another user could have added a key, and InvalidArgument for an invalid key.
+        """
         folder = self.root / "trusted"
         paths = sorted(folder.glob("*.pub"))
         for path in (self.root, folder, *paths) if paths else ():
@@ -103,14 +106,14 @@ class ReleaseDirectory:
                         f"{shell_word(path)}"
                     ),
                 )
-        return {path.stem: _public_key(path) for path in paths}
+        return {path.stem: _read_public_key(path) for path in paths}
 
     def trust(self, key_file: Path) -> bool:
         """Adds a trusted key, and returns whether it is new. Raises InvalidArgument, AlreadyExists."""
-        key, target = _public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
+        key, target = _read_public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
         with self.changing():
             if portable.exists(target):
-                if _public_key(target) == key:
+                if _read_public_key(target) == key:
                     return False
                 raise AlreadyExists(
                     "slot.key_exists",
@@ -153,7 +156,8 @@ class ReleaseDirectory:
 
     @contextmanager
     def changing(self) -> Iterator[None]:
-        """Lets one change run at a time. Everybody may read what it makes, and only its owner may write it.
+        """Locks the directory for one change. Files created meanwhile are world-readable, and only their owner can
+        write them.
 
         Raises Busy, PermissionDenied, StorageFailed, NoSpace.
         """
@@ -193,7 +197,7 @@ def locked(path: Path, how: int) -> Iterator[None]:
 def in_use(environment: Path) -> Iterator[None]:
     """Keeps an environment from being removed. Raises OSError.
 
-    Every user of the machine can lock a slot. That must not keep a daemon from starting, and it keeps removals out too.
+    Any local user can lock a slot. Such a lock is ignored: it must not block a daemon, and it prevents removal too.
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):
@@ -201,7 +205,7 @@ def in_use(environment: Path) -> Iterator[None]:
         yield
 
 
-def _public_key(path: Path) -> bytes:
+def _read_public_key(path: Path) -> bytes:
     hint = "pass the FILE.pub created by `dwd slot keygen FILE`"
     try:
         text = read_keys(path).strip()

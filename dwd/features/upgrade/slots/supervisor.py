@@ -67,7 +67,7 @@ class Supervisor:
         self._arguments = arguments
         self._patience = patience
         self._clock = clock
-        self._tell = tell
+        self._report_status = tell
         self._daemon: DaemonProcess | None = None
         self._news = asyncio.Event()
         self._pause_seconds = 0.0
@@ -135,7 +135,7 @@ class Supervisor:
     async def _replace(self) -> DaemonProcess | None:
         """Replaces the daemon and returns the new one, or None if it failed to load or another switch arrived."""
         release = self._active
-        self._tell(f"starting {release}")
+        self._report_status(f"starting {release}")
         successor = DaemonProcess(self._release_dir.place(release), self._clock, self._news.set)
         try:
             failure = await self._load(successor)
@@ -156,13 +156,13 @@ class Supervisor:
 
     async def _load(self, successor: DaemonProcess) -> str:
         """Starts the process on standby. Returns why that failed, or an empty string."""
-        arguments, patience = self._arguments(successor.slot), self._patience
+        arguments, timeouts = self._arguments(successor.slot), self._patience
         try:
-            async with asyncio.timeout(patience.ready_seconds):
-                if await successor.start(arguments, watchdog_seconds=patience.watchdog_seconds):
+            async with asyncio.timeout(timeouts.ready_seconds):
+                if await successor.start(arguments, watchdog_seconds=timeouts.watchdog_seconds):
                     return ""
         except TimeoutError:
-            return f"no response within {patience.ready_seconds:g} s"
+            return f"no response within {timeouts.ready_seconds:g} s"
         except OSError as error:
             return str(error)
         return described_end(successor.exit_code or 0)
@@ -184,7 +184,7 @@ class Supervisor:
     def _pause(self, how: str) -> None:
         self._pause_seconds = stints.longer_pause(self._pause_seconds)
         self._start_at = self._clock.monotonic() + self._pause_seconds
-        self._tell(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
+        self._report_status(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
         self._note(stints.crashed(self._activation, how))
 
     def _check_readiness(self, daemon: DaemonProcess) -> float | None:
@@ -197,15 +197,15 @@ class Supervisor:
         return None
 
     async def _check_health(self, daemon: DaemonProcess, ready_at: float) -> float | None:
-        now, patience = self._clock.monotonic(), self._patience
-        silent_at = daemon.heard_at + patience.watchdog_seconds if patience.watchdog_seconds else math.inf
+        now, timeouts = self._clock.monotonic(), self._patience
+        silent_at = daemon.heard_at + timeouts.watchdog_seconds if timeouts.watchdog_seconds else math.inf
         if now >= silent_at:
-            await self._count_crash(daemon, f"no heartbeat for {patience.watchdog_seconds:g} s")
+            await self._count_crash(daemon, f"no heartbeat for {timeouts.watchdog_seconds:g} s")
             return None
-        self._tell(f"{daemon.slot.release}: {daemon.status}")
-        self._note(stints.served(self._activation, now - ready_at, probation_seconds=patience.probation_seconds))
+        self._report_status(f"{daemon.slot.release}: {daemon.status}")
+        self._note(stints.served(self._activation, now - ready_at, probation_seconds=timeouts.probation_seconds))
         if self._activation.standing is ActivationStatus.PROBATION:
-            return min(silent_at, ready_at + patience.probation_seconds)
+            return min(silent_at, ready_at + timeouts.probation_seconds)
         return silent_at
 
     async def _stop_daemon(self, grace_seconds: float) -> None:

@@ -30,7 +30,7 @@ def component_of(sent: pb.SoftwareComponent) -> Component:
 
 
 def scans_message(scans: Iterable[NodeScan]) -> pb.ListScansReply:
-    """Names each finding once, with the nodes that have it as the places of its component."""
+    """Encodes scans as a reply. Each finding appears once, and its component's `places` lists the affected nodes."""
     reply, nodes = pb.ListScansReply(), defaultdict[Vulnerability, list[str]](list)
     for scan in scans:
         reply.scans.add(

@@ -32,13 +32,13 @@ KEPT_BYTES_MAX = 16 * MIB
 @frozen
 class Head:
     as_of_unix_ms: int
-    """The last change in the dump that it was built from. Signing an old dump anew does not make it younger."""
+    """The time of the last change in the source dump. Signing an old dump again does not advance it."""
     products: tuple[str, ...]
     """The native libraries that NVD was asked about."""
     count: int
     sha256: str
     by_cpe_only: bool = True
-    """Releases before 1.2 did not ask for the CVEs to which NVD has added no CPE."""
+    """Whether the database lacks CVEs to which NVD has added no CPE, as those built before release 1.2 do."""
 
 
 def public_key(text: str) -> Ed25519PublicKey:

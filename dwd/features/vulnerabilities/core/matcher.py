@@ -49,7 +49,7 @@ def evaluate(
 ) -> Scan:
     """Returns the scan of the components. `before` is the previous scan of the same target."""
     unordered = (component for component in components if ordered(component.version, component.subject) is None)
-    doubts = (*knowledge.doubts, *(f"the version of {one} cannot be compared" for one in unordered))
+    doubts = (*knowledge.doubts, *(f"the version of {component} cannot be compared" for component in unordered))
     newest = max(knowledge.database_unix_ms, before.newest_database_unix_ms if before else 0)
     if 0 < knowledge.database_unix_ms < newest:
         doubts += (f"the database is older than the one used by an earlier scan ({format_time(newest)})",)

@@ -150,7 +150,7 @@ class NvdPage(ExternalModel):
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class _Bound:
-    """A place just before or just after a version. The two open ends have no text."""
+    """A range boundary just before or just after a version. `text` is empty for an unbounded end."""
 
     version: Version
     is_after: bool = False
@@ -176,7 +176,7 @@ class _Versions(ExternalModel):
     changes: tuple[_Change, ...] = ()
 
     def ranges(self) -> Iterator[_Range]:
-        """Raises ValueError for versions that cannot be ordered."""
+        """Yields the version ranges with their status. Raises ValueError for versions that cannot be ordered."""
         start, end = self._parse_bounds()
         if start >= end:
             raise ValueError("the range is empty")

@@ -46,7 +46,7 @@ def affects(advisory: Advisory, version: Version) -> bool:
 
 
 def fix_for(version: Version, advisories: Iterable[Advisory]) -> str:
-    """Returns the lowest later version that fixes it by all these advisories, or nothing where they name none."""
+    """Returns the lowest later fix version that none of the advisories affects, or an empty string if there is none."""
     reported = list(advisories)
     fixes = {
         fix: span.fixed

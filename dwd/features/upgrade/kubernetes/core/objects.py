@@ -64,7 +64,7 @@ class Pod:
 def stateful_set_of(document: Document) -> StatefulSet:
     """Parses a StatefulSet. Raises InvalidArgument if it does not match the Helm chart."""
     metadata, spec = document["metadata"], document["spec"]
-    repository, release = _split(daemon_of(spec["template"]["spec"])["image"])
+    repository, release = _split_image(daemon_of(spec["template"]["spec"])["image"])
     strategy = spec["updateStrategy"]
     return StatefulSet(
         name=metadata["name"],
@@ -84,7 +84,7 @@ def pod_of(document: Document) -> Pod:
     prepare = named(status.get("initContainerStatuses", ()), PREPARE) or {}
     return Pod(
         uid=document["metadata"]["uid"],
-        release=_split(daemon_of(document["spec"])["image"])[1],
+        release=_split_image(daemon_of(document["spec"])["image"])[1],
         created_unix_ms=unix_ms_of(document["metadata"]["creationTimestamp"]),
         ending="deletionTimestamp" in document["metadata"],
         running="running" in daemon.get("state", {}),
@@ -122,7 +122,7 @@ def ordinal_of(stateful_set: str, node: str) -> int:
     return int(number)
 
 
-def _split(image: str) -> tuple[str, Release]:
+def _split_image(image: str) -> tuple[str, Release]:
     repository, _, tag = image.rpartition(":")
     try:
         return repository, Release.parse(tag)

@@ -77,7 +77,7 @@ def shifted(claim: Claim, percent: int, now_ms: int) -> Claim:
 
 
 def dismissed(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bool) -> Consent:
-    """Ends the claim if it is that job's. The consent ends too once the region is `upgraded`."""
+    """Ends the claim if it belongs to the job in `warrant`. Also ends the consent if the region is `upgraded`."""
     claim = consent.live_claim
     if claim is None or claim.region != asker.name or claim.warrant.job != warrant.job:
         return consent

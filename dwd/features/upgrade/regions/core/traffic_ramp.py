@@ -44,13 +44,13 @@ def advance_ramp(
 
 def approved(rollout: RegionalRollout, region: str, approval: Approval) -> RegionalRollout:
     """Approves the weight that awaits approval. It is idempotent, and raises Conflict for any other weight."""
-    leg = next((step for step in rollout.legs if step.region == region), None)
-    if leg is not None and approval.percent in {given.percent for given in leg.approvals}:
+    region_step = next((step for step in rollout.legs if step.region == region), None)
+    if region_step is not None and approval.percent in {given.percent for given in region_step.approvals}:
         return rollout
-    if leg is None or not leg.awaits or leg.awaits != approval.percent:
+    if region_step is None or not region_step.awaits or region_step.awaits != approval.percent:
         raise Conflict(
             "upgrade.not_awaited",
             f"no approval of {approval.percent} % is pending for region {region[:64]}",
             hint="run `dwctl upgrade regions status` to see pending approvals",
         )
-    return rollout.with_leg(replace(leg, awaits=0, approvals=(*leg.approvals, approval)))
+    return rollout.with_leg(replace(region_step, awaits=0, approvals=(*region_step.approvals, approval)))

@@ -24,10 +24,10 @@ UPGRADED = frozenset({Phase.UPGRADED, Phase.FINALIZING, Phase.FINALIZED})
 class RegionStage(StrEnum):
     WAITING = "waiting"
     LEAVING = "leaving"
-    """Its clients are sent to the other regions."""
+    """The region's clients are being sent to the other regions."""
     UPGRADING = "upgrading"
     RETURNING = "returning"
-    """Its traffic is ramping back up."""
+    """The region's traffic is ramping back up."""
     DONE = "done"
     FAILED = "failed"
 
@@ -45,7 +45,7 @@ class RegionStep:
 
     region: str
     in_place: bool = False
-    """Its weight is left alone: it has no clients, or no other region can take them."""
+    """Whether the region keeps its traffic weight, because it has no clients or no other region can take them."""
     stage: RegionStage = RegionStage.WAITING
     percent: int = FULL
     """The desired weight. The job stores it here before sending it to the region."""
@@ -54,7 +54,7 @@ class RegionStep:
     approvals: tuple[Approval, ...] = ()
     """The approvals given since the region last missed an SLO."""
     reason: str = ""
-    """Why it failed, or which SLO it missed."""
+    """Why the region's upgrade failed, or which SLO the region missed."""
 
 
 @frozen
@@ -100,7 +100,7 @@ class Claim:
 
 @frozen
 class Consent:
-    """What this region's operators let other regions do, and what is being done."""
+    """The upgrade that this region's operators allow other regions to run here, and the job that has claimed it."""
 
     target: str = ""
     """The release that other regions may upgrade this one to; empty for none."""
@@ -120,12 +120,12 @@ class RegionProgress:
 
     percent: int = FULL
     held_ms: int = 0
-    """For how long it has had that weight, by its own clock."""
+    """How long the region has had this weight, by its own clock."""
     phase: str = ""
     """The upgrade's `dwd.features.upgrade.core.values.Phase`, or empty if none has started."""
     reason: str = ""
     """Why the upgrade stopped or was rolled back."""
     misses: str = ""
-    """Which SLOs it misses at this weight."""
+    """The SLOs that the region misses at this weight."""
     rolls: bool = False
-    """A job works on its upgrade."""
+    """Whether an upgrade, rollback or finalize job is running in the region."""

@@ -26,7 +26,7 @@ def supervisor_address(grpc_address: str) -> str:
 
 
 class SupervisorClient:
-    """Every call may be repeated. It raises Unavailable where no answer came, or else what the supervisor raised."""
+    """A client whose calls are safe to repeat. They raise the supervisor's error, or Unavailable without a response."""
 
     def __init__(self, channels: Channels, node: NodeId, grpc_address: str) -> None:
         self._channels = channels
@@ -34,7 +34,7 @@ class SupervisorClient:
         self._address = supervisor_address(grpc_address)
 
     async def look(self) -> Installation:
-        reply = await self._look()
+        reply = await self._request_status()
         return Installation(
             active=Release.parse(reply.active),
             installed=tuple(map(Release.parse, reply.installed)),
@@ -58,14 +58,14 @@ class SupervisorClient:
         The expiry is in the supervisor's own time, so clock skew does not matter. A supervisor of release 1.1 ignores
         it. The call therefore has the same deadline, and is not sent after that.
         """
-        expires_ms = (await self._look()).now_unix_ms + int(SWITCH_VALID_SECONDS * 1000)
+        expires_ms = (await self._request_status()).now_unix_ms + int(SWITCH_VALID_SECONDS * 1000)
         request, loop = pb.SwitchRequest(release=str(release), expires_unix_ms=expires_ms), asyncio.get_running_loop()
         deadline = loop.time() + SWITCH_VALID_SECONDS
         await confirm()
         async with self._connect() as stub:
             await call(stub.Switch, request, seconds=deadline - loop.time(), mutation=False)
 
-    async def _look(self) -> pb.LookReply:
+    async def _request_status(self) -> pb.LookReply:
         async with self._connect() as stub:
             return await call(stub.Look, pb.LookRequest(), seconds=CALL_SECONDS, mutation=False)
 
