@@ -46,7 +46,7 @@ class Session:
     began: float
     used: float
     ended: str = ""
-    """Why it is over, as the end of the sentence "The session ended because ..."."""
+    """Why the session ended, worded to follow "the session ended because". It is empty until then."""
 
 
 class Sessions:

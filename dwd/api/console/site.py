@@ -123,7 +123,7 @@ class Site:
         target, view = self._find(incoming, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, TransferRoute):
             return await self._transfer(target, Transfer(view=view, headers=head.headers, body=incoming.body), session)
-        return await self._show(target, view, session) if reads else await self._act(target, view, incoming)
+        return await self._show(target, view, session) if reads else await self._run_action(target, view, incoming)
 
     async def _check(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
         """Runs the page request through the middleware. The admin calls that it makes are checked separately."""
@@ -180,7 +180,7 @@ class Site:
         await anext(events)
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
 
-    async def _act(self, page: Page, view: View, incoming: MountRequest) -> Reply:
+    async def _run_action(self, page: Page, view: View, incoming: MountRequest) -> Reply:
         form = await read_form(incoming, LARGE_FORM_BYTES_MAX if page.has_large_forms else FORM_BYTES_MAX)
         if (action := page.actions.get(form["action"])) is None:
             raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")

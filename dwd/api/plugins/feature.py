@@ -41,7 +41,7 @@ class Service:
     """The file in proto/dwd/admin/v1 that defines it, without the extension."""
     build: str
     access: Mapping[str, Access]
-    """Who may call each method. Nobody may call one that is missing."""
+    """Who may call each method. Nobody may call a method that is not listed."""
     builds: Mapping[str, str] = field(default_factory=dict)
     """Lighter servicers for single methods. A call of such a method does not load `build`."""
 
@@ -55,11 +55,11 @@ class JobSpec:
     build: str
     """Names a factory that returns job kinds, including this one."""
     endless: bool = False
-    """Its jobs mostly wait, so they do not count against a node's limit of running jobs."""
+    """Whether jobs of this kind mostly wait, and so do not count against a node's limit of running jobs."""
     costly_plan: bool = False
-    """Only the roles that may start it may plan it."""
+    """Whether planning is expensive. If so, only the roles that may start the job may plan it."""
     starts: Mapping[str, str] = field(default_factory=dict)
-    """Arguments that make it start another kind of job. The caller needs the right to that kind too."""
+    """Maps arguments to the kind of follow-up job that they start. The caller needs permission for that kind too."""
     check_start: str = ""
     """Names an async function of the context and the role, which raises to refuse a start."""
     check_change: str = ""
@@ -80,9 +80,9 @@ class WorkerSpec:
     pace: float = PACE_DEFAULT
     wakes_on: frozenset[Part] = frozenset()
     exists: Condition = always
-    """It is tested once, when the node starts. Where it does not hold, the worker is not even listed."""
+    """A condition that is tested once, when the node starts. If it is false, the worker is not even listed."""
     calls_listeners: bool = False
-    """It sends requests to its own node, so it stops before the listeners drain."""
+    """Whether the worker sends requests to its own node, and so must stop before the listeners drain."""
 
 
 @frozen(kw_only=False)
@@ -119,7 +119,7 @@ class Feature:
 
     name: str
     needs: tuple[str, ...] = ()
-    """The features that it uses. They start before it, and stop after it."""
+    """The features that this feature depends on. They start before it, and stop after it."""
     services: tuple[Service, ...] = ()
     jobs: tuple[JobSpec, ...] = ()
     workers: tuple[WorkerSpec, ...] = ()
@@ -137,4 +137,4 @@ class Feature:
     """A reference to one validated field in each module that declares any, so `dwctl validate` can load them."""
     extensions: tuple[Extension, ...] = ()
     start: str = ""
-    """Runs before the node listens. It installs what has to apply from the first request on."""
+    """Names a function that runs before the node listens, to install whatever must apply to the first request."""

@@ -71,7 +71,7 @@ class Exchange:
     """An admitted request. `principal` is None for operations that need no token."""
 
     head: RequestHead
-    """Its bucket and key are those that the path names."""
+    """The request's method, path and headers. Its `bucket` and `key` come from the path."""
     variables: Mapping[str, str]
     """The decoded path variables."""
     principal: Principal | None

@@ -22,7 +22,7 @@ class MountRequest:
     request: Request
     """The request's origin. The mount must pass it through the middleware."""
     secure: bool
-    """It came over TLS, to this listener or to a proxy in front of it."""
+    """Whether the request came over TLS, either to this listener or to a proxy in front of it."""
     private: bool
     """Whether the connection is safe from eavesdropping."""
 

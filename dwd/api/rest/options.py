@@ -24,13 +24,13 @@ class RestOptions:
     tls_proxy: bool = False
     """A proxy terminates TLS, so tokens are accepted over plain HTTP from any address."""
     proxies: TrustedProxies | None = None
-    """Policies see the client that these name in X-Forwarded-For."""
+    """The proxies whose X-Forwarded-For header determines the client that policies see."""
     tcp_proxies: TrustedProxies | None = None
     """Load balancers that must name the client in a PROXY header."""
     health_checkers: TrustedProxies | None = None
     """Load balancers whose connections may begin with a PROXY header."""
     public_bucket_metrics: bool = False
-    """/metrics names buckets to other machines too."""
+    """Whether /metrics also shows per-bucket metrics to other machines."""
     gate: ConnectionLimits = field(
         default_factory=lambda: ConnectionLimits(
             connections=128, per_address=64, head_seconds=10.0, head_bytes_max=32 * KIB, head_bytes_total=1 * MIB

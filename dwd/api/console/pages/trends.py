@@ -10,7 +10,10 @@ LINES_MAX = 6
 
 
 def trend(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
-    """Returns the part `trend`. Its page reads the variable `span`. Each point is the worst value of its step."""
+    """Returns a page part named `trend` that graphs a metric. Each point is the maximum of its step.
+
+    The page must declare the `span` query parameter.
+    """
 
     async def load(view: View) -> Values:
         span = chosen_span(view)

@@ -39,7 +39,7 @@ class Api:
         self._shared: dict[tuple[Role, str, bytes], _Shared] = {}
 
     def during(self, origin: Request) -> Api:
-        """Returns the same API, whose calls are recorded as parts of that HTTP request."""
+        """Returns a copy of this API whose calls are recorded as parts of the HTTP request `origin`."""
         bound = copy(self)
         bound.origin = origin
         return bound

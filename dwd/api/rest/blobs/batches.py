@@ -108,7 +108,7 @@ async def handle_get(exchange: Exchange) -> Reply:
     bucket = exchange.head.bucket
     exchange.require_reach(Need.READ, bucket)
     keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
-    # Whether the caller may read is asked for each key.
+    # Read permission is checked separately for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
     lines = _stream_lines(exchange, bucket, keys)
     await anext(lines)
@@ -139,7 +139,7 @@ async def handle_delete(exchange: Exchange) -> Reply:
     bucket, idempotency_key = exchange.head.bucket, exchange.idempotency_key()
     exchange.require_reach(Need.WRITE, bucket)
     keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
-    # Whether the caller may delete is asked for each key.
+    # Delete permission is checked separately for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
 
     async def delete(key: str) -> str | Failure:

@@ -38,7 +38,7 @@ class Template:
 
     @cached_property
     def _pattern(self) -> re.Pattern[str]:
-        """Compiles the pattern on first use. Compiling all of them eagerly took a third of the startup time."""
+        """The compiled pattern. It is built on first use, because compiling all templates would slow startup."""
         text, pattern, position = self.text, "", 0
         for match in _VARIABLE.finditer(text):
             pattern += re.escape(text[position : match.start()]) + (
