@@ -1,4 +1,4 @@
-"""Looks up what backups hold in the declarations of all kinds."""
+"""Looks up which tables and records a backup saves, in the declarations of all resource kinds."""
 
 from __future__ import annotations
 

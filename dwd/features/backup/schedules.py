@@ -41,7 +41,7 @@ class Schedule:
     last_job: JobId | None = None
     trouble: str = ""
     set_unix_ms: int = 0
-    """When the schedule was set. It is 0 where an earlier release did that."""
+    """When the schedule was set. It is 0 if an earlier release set it."""
 
 
 def schedules(dr: DrContext) -> Records[Schedule]:

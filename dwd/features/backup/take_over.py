@@ -96,7 +96,7 @@ class TakeOverKind:
         job.conclude((await self._find_restoration(repo)).taken_over if repo else "nothing is paused now")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """What was resumed stays."""
+        """Does nothing, so the records that were already resumed stay active."""
 
     async def _find_restoration(self, repo: str) -> Restoration:
         history = [record.value async for record in restorations(self._dr).each()]
@@ -115,7 +115,7 @@ class TakeOverKind:
             await records.resume(self._dr, job, record)
 
     async def _claim(self, job: RunningJob) -> None:
-        """Gives the repository the name that the saved policies know it by."""
+        """Takes over the repository, and registers it under the name that the saved policies use."""
         dr, name = self._dr, job.arguments["repo"]
         if (attached := await repos(dr).find(name)) is None:
             return
@@ -154,7 +154,7 @@ class TakeOverKind:
             resumed, task = await self._prepare_record(record)
             if task and task not in tasks:
                 tasks.append(task)
-                await job.report(cursor=_cursor(tasks), flush=True)
+                await job.report(cursor=_encode_tasks(tasks), flush=True)
             await (records.resume(self._dr, job, resumed) if resumed else records.discard(job, record))
         ends = await self._record_archive_ends(tasks)
         names = [entry.name async for entry in policies(self._dr).each()]
@@ -230,7 +230,7 @@ class TakeOverKind:
         return ()
 
 
-def _cursor(tasks: list[str]) -> bytes:
+def _encode_tasks(tasks: list[str]) -> bytes:
     """Keeps as many of the first tasks as the result of a job has room for."""
     while len(encoded := json.dumps(tasks).encode()) > RESULT_CHARACTERS_MAX:
         tasks = tasks[:-1]

@@ -84,7 +84,7 @@ class KeyAges:
                 self.require_young(key, request.bucket)
 
     def require_young(self, key: AccessKeyRow, bucket: str) -> None:
-        """Raises PermissionDenied crypto.key_too_old."""
+        """Raises PermissionDenied crypto.key_too_old if the key is too old and ISO 27001 applies to the bucket."""
         days = AGE_DAYS_MAX[KeyKind.ACCESS_KEY]
         if (self._clock.unix_ms() - stamp_ms(key.created)) // DAY_MS <= days:
             return

@@ -69,19 +69,19 @@ class Proposals:
                     raise
 
     async def all(self) -> list[Proposal]:
-        """Returns those whose buckets exist, the oldest first."""
+        """Returns the proposals whose buckets still exist, oldest first."""
         proposals = [record.value async for record in self._records.each() if self._view.bucket(record.value.bucket)]
         return sorted(proposals, key=lambda proposal: proposal.seen_unix_ms)
 
     async def require(self, name: str) -> Proposal:
-        """Raises NotFound classification.no_such_proposal."""
+        """Returns the named proposal. Raises NotFound classification.no_such_proposal."""
         if (record := await self._records.find(name[:64])) is None:
             message = f"proposal {name[:64]!r} not found"
             raise NotFound("classification.no_such_proposal", message, hint="see `dwctl compliance proposal list`")
         return record.value
 
     async def close(self, proposal: Proposal, *, dismissed_by: str = "") -> None:
-        """Removes an accepted proposal, or marks a dismissed one. Those of deleted buckets go at the same time."""
+        """Removes an accepted proposal, or marks a dismissed one. Also removes the proposals of deleted buckets."""
         if dismissed_by:
             await self._records.put(proposal.name, replace(proposal, dismissed_by=dismissed_by))
         else:

@@ -67,7 +67,7 @@ def write_rules_of(stored: Stored, bucket: str) -> WriteRules:
 
 
 def require_class(rules: WriteRules, bucket: str, classes: Classes) -> None:
-    """Raises PermissionDenied classification.required."""
+    """Raises PermissionDenied classification.required if the rules require a class and the object has none."""
     if rules.needs_class and not classes:
         raise PermissionDenied(
             UNCLASSIFIED,
@@ -97,6 +97,7 @@ class WriteScreen:
         self._admit_texts(self._rules_of(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
+        """Validates a write, and wraps its body for card number scanning and sampling where the rules require it."""
         rules = self._rules_of(bucket)
         if rules is _NONE:
             return body
@@ -107,13 +108,14 @@ class WriteScreen:
         return body
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
+        """Rejects card numbers that span the boundaries between parts. An item of None marks a gap in the data."""
         scanner = CardScanner(self._rules_of(bucket).allowed)
         async for edge in edges:
             if edge is None:
                 scanner.skip()
             else:
-                _refuse(scanner.feed(edge), "content")
-        _refuse(scanner.end(), "content")
+                _reject_card_number(scanner.feed(edge), "content")
+        _reject_card_number(scanner.end(), "content")
 
     def _admit_texts(
         self, rules: WriteRules, bucket: str, key: str, headers: ObjectHeaders, more: tuple[str, ...]
@@ -123,7 +125,9 @@ class WriteScreen:
             return False
         texts = (*more, *(text for pair in (*headers.user.items(), *headers.tags.items()) for text in pair))
         scanner = CardScanner(rules.allowed)
-        _refuse(scanner.feed("\n".join(texts).encode(errors="replace")) or scanner.end(), "key, metadata or tags")
+        _reject_card_number(
+            scanner.feed("\n".join(texts).encode(errors="replace")) or scanner.end(), "key, metadata or tags"
+        )
         return True
 
     def _classes(self, bucket: str, key: str, headers: ObjectHeaders) -> Classes:
@@ -182,14 +186,14 @@ class _ScannedBody(_InspectedBody):
             async for chunk in chunks:
                 on_loop += len(chunk)  # small chunks can follow each other without a turn of the loop between them
                 if on_loop <= INLINE_BYTES_MAX:
-                    _refuse(scanner.feed(chunk), "content")
+                    _reject_card_number(scanner.feed(chunk), "content")
                 else:
                     on_loop = 0
-                    _refuse(await loop.run_in_executor(self._threads, scanner.feed, chunk), "content")
+                    _reject_card_number(await loop.run_in_executor(self._threads, scanner.feed, chunk), "content")
                 yield chunk
                 del chunk
         if not self._part:
-            _refuse(scanner.end(), "content")
+            _reject_card_number(scanner.end(), "content")
 
 
 class _SampledBody(_InspectedBody):
@@ -207,7 +211,7 @@ class _SampledBody(_InspectedBody):
         self._offer(bytes(sample))
 
 
-def _refuse(number: str, where: str) -> None:
+def _reject_card_number(number: str, where: str) -> None:
     if number:
         raise PermissionDenied(
             CARD_NUMBER,

@@ -36,7 +36,7 @@ RETEST_MS = 6 * 3_600_000
 RETRY_MS = 300_000
 """The delay before a self-test that did not pass is retried."""
 OUTAGE_MS = 900_000
-"""All self-tests run again after a gap of this length. After each short gap, they would cause the next one."""
+"""After a gap this long, all self-tests run again. Rerunning them after short gaps would cause further gaps."""
 STEP_SECONDS = 30.0
 STATE_CHANGED, SELF_TEST = "compliance:StateChanged", "compliance:SelfTest"
 STATE_CONFIRMED = "compliance:StateConfirmed"

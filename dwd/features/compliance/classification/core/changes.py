@@ -130,7 +130,7 @@ def check_reason(reason: str) -> str:
 
 
 def check_hold_name(name: str) -> str:
-    """Raises InvalidArgument classification.hold_name."""
+    """Returns the name if it is valid for a legal hold. Raises InvalidArgument classification.hold_name."""
     if not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", name):
         message = "a hold name must have 1 to 64 letters, digits, dots, hyphens and underscores"
         raise InvalidArgument("classification.hold_name", message, hint="use the case name, such as case-2031")
@@ -138,7 +138,7 @@ def check_hold_name(name: str) -> str:
 
 
 def check_retention(seconds: int) -> int:
-    """Raises InvalidArgument classification.retention."""
+    """Returns the period unless it is too long. Raises InvalidArgument classification.retention."""
     if seconds > RETENTION_YEARS_MAX * 366 * DAY_SECONDS:
         message = f"the retention period must be at most {RETENTION_YEARS_MAX} years"
         raise InvalidArgument("classification.retention", message, hint="use a legal hold to keep data indefinitely")

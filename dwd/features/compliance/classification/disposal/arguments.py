@@ -43,7 +43,7 @@ class Disposal:
 
 
 def read_disposal(arguments: Mapping[str, str]) -> Disposal:
-    """Raises InvalidArgument."""
+    """Parses the arguments of a disposal job. Raises InvalidArgument."""
     if unknown := set(arguments) - _ARGUMENTS:
         message = f"unknown arguments for {KIND}: {', '.join(sorted(unknown))[:80]}"
         raise InvalidArgument(

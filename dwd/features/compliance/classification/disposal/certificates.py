@@ -52,7 +52,7 @@ class Statement:
 
 @frozen
 class Certificate:
-    """`text` is the statement as signed JSON."""
+    """A disposal certificate. `text` is its statement as signed JSON."""
 
     job: str
     issued_unix_ms: int
@@ -79,7 +79,7 @@ class Certificates:
         await self._records.put(certificate.job, certificate, fence=fence)
 
     async def require(self, job: str) -> Certificate:
-        """Raises NotFound disposal.no_certificate."""
+        """Returns the job's certificate. Raises NotFound disposal.no_certificate."""
         if (record := await self._records.find(job[:32])) is None:
             message = f"job {job[:32]!r} has no disposal certificate"
             raise NotFound("disposal.no_certificate", message, hint="see `dwctl compliance certificate list`")

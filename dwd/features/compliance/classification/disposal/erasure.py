@@ -37,12 +37,12 @@ def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
 
 
 def can_rewrite(listing: Listing, owners: Sequence[str]) -> bool:
-    """Returns whether every shard can tell the bundles that hold dead bytes, and where a member lies."""
+    """Returns whether every shard can list the bundles that contain deleted data, and locate their members."""
     return all(listing.meta.version(group) >= ERASURE_VERSION for group in shards_of(listing, owners))
 
 
 async def find_names(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:
-    """Returns the names of those blocks and members that some shard of these buckets has. Raises Busy."""
+    """Returns the original IDs of the blocks and bundle members that still exist in these buckets. Raises Busy."""
     names = set[BlockId]()
     for start in range(0, len(blocks), QUERY_PAGE_MAX):
         query = FindNames(blocks=tuple(blocks[start : start + QUERY_PAGE_MAX]))
@@ -52,7 +52,7 @@ async def find_names(listing: Listing, owners: Sequence[str], blocks: Sequence[B
 
 
 async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRewriter, owners: Sequence[str]) -> None:
-    """Rewrites each bundle of these buckets that holds bytes of no member. Raises Busy; as reads and writes do."""
+    """Rewrites each bundle of these buckets that contains deleted data. Raises Busy, and read and write errors."""
     meta = listing.meta
     newest = stamp_of(listing.clock.unix_ms() + CLOCK_MARGIN_MS)  # later ones were made without them
     for owner in owners:
@@ -83,7 +83,7 @@ async def wait_for_drains(job: RunningJob, listing: Listing, owners: Sequence[st
 async def wait_for_collector(
     job: RunningJob, listing: Listing, owners: Sequence[str], ask_pins: AskPins | None = None
 ) -> None:
-    """Waits until the blocks that were given up so far are deleted, except those that reads of other buckets pin."""
+    """Waits until the blocks that were released so far are deleted, except those that reads of other buckets pin."""
     waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=QUERY_PAGE_MAX)
     for group in shards_of(listing, owners):
         query = waiting

@@ -43,7 +43,7 @@ class Inventory:
 
     until: Stamp
     as_of_ms: int
-    """What a lock, a retention or a hold kept at this time stays, even if that ends while the job runs."""
+    """Data that a lock, retention or hold protected at this time stays, even if that protection ends mid-job."""
     classes: bytes
     """The digest of the bucket's classification. The job ends when that changes."""
     key: str = ""
@@ -57,7 +57,7 @@ class Inventory:
     blocks: int = 0
     records: int = 0
     sampled: bool = False
-    """There were more blocks than BLOCKS_MAX, or more lenders than OWNERS_MAX."""
+    """There were more blocks than BLOCKS_MAX, or more source buckets than OWNERS_MAX."""
     going_key: str = ""
     """The last key with a version to delete. Listings are newest first, so its remaining versions are older."""
     noted: int = 0
@@ -75,16 +75,18 @@ class Inventory:
     """Whether the shards reported the names of all recorded blocks, as they do from ERASURE_VERSION on."""
     bundles_rewritten: bool = False
     copied: int = 0
-    """Noted names that something else referred to when the bundles were rewritten."""
+    """How many recorded blocks and bundle members were still referenced when the bundles were rewritten."""
 
 
 @frozen
 class Noted:
+    """One record of an inventory: a batch of block IDs or version digests."""
+
     blocks: tuple[bytes, ...]
     tagged: tuple[bytes, ...] = ()
     """Versions selected by their own class."""
     older: tuple[bytes, ...] = ()
-    """Versions that are covered only because a later one of their key goes."""
+    """Versions that are selected only because a later version of their key is deleted."""
     names: tuple[bytes, ...] = ()
     """The stable names of blocks and bundle members, which survive a rewrite or a profile change."""
 
@@ -149,7 +151,7 @@ class Stock:
         return self.covers(inventory, row) and not is_locked
 
     async def covered(self, inventory: Inventory, page: Page) -> list[ObjectRow]:
-        """Returns the versions with content that `covers` takes."""
+        """Returns the page's versions that the job selects, without delete markers."""
         judged = await converted(not row.marker and self.covers(inventory, row) for row in page.rows)
         return list(compress(page.rows, judged))
 
@@ -207,7 +209,7 @@ class Stock:
                 yield tuple(map(BlockId, record.value.blocks))
 
     async def count_copied(self, owners: Sequence[str]) -> int:
-        """Returns how many of the noted names are still in use."""
+        """Returns how many of the recorded blocks and bundle members are still referenced."""
         count = 0
         async for record in self._noted.each(f"{self._name}/"):
             count += len(await find_names(self._listing, owners, tuple(map(BlockId, record.value.names))))

@@ -52,7 +52,7 @@ MARKERS_AT_ONCE = 16
 
 @frozen
 class DisposalKind:
-    """Implements `JobKind`. `backups` says which backups may hold what was written to a place since a time."""
+    """The disposal job. `backups` describes the backups that may hold data written to a scope since a time."""
 
     cluster: ClusterId
     objects: Context
@@ -66,7 +66,7 @@ class DisposalKind:
     name: str = KIND
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        """Raises SafetyRefused disposal.held; as the jobs that empty do."""
+        """Plans the disposal. Raises SafetyRefused disposal.held, and the errors of the jobs that empty buckets."""
         require_known(self.objects, VERSION)
         disposal, listing = self._read(arguments)
         bucket = await listing.bucket()
@@ -95,11 +95,14 @@ class DisposalKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        """Raises Conflict disposal.nothing, disposal.incomplete, disposal.reclassified, emptying.another_bucket."""
+        """Runs the job's current step.
+
+        Raises Conflict disposal.nothing, disposal.incomplete, disposal.reclassified or emptying.another_bucket.
+        """
         disposal, listing = self._read(job.arguments)
         stock = Stock(job, listing, disposal)
         try:
-            await (self._take_stock, self._delete, self._collect, self._certify)[job.step](job, stock)
+            await (self._build_inventory, self._delete, self._collect, self._certify)[job.step](job, stock)
         except (Conflict, NotFound) as error:
             if error.code.startswith(("disposal.", "emptying.", "objects.no_such_bucket")):
                 await stock.clear()  # the job fails, so nobody else would
@@ -117,7 +120,7 @@ class DisposalKind:
         disposal, listing = self._read(job.arguments)
         await Stock(job, listing, disposal).clear()
 
-    async def _take_stock(self, job: RunningJob, stock: Stock) -> None:
+    async def _build_inventory(self, job: RunningJob, stock: Stock) -> None:
         disposal, listing = self._read(job.arguments)
         if job.cursor:
             inventory = from_json(Inventory, job.cursor)
@@ -147,7 +150,7 @@ class DisposalKind:
         await stock.load()
         if not job.cursor:
             if inventory.kept or inventory.stricter or inventory.unnoted:
-                await self._mark(job, stock, inventory)
+                await self._add_delete_markers(job, stock, inventory)
             begun = Progress(until=inventory.until, phase=Phase.UPLOADS)
             await job.report(total=inventory.versions, cursor=to_json(begun), flush=True)
         await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.takes, inventory)).run()
@@ -170,7 +173,7 @@ class DisposalKind:
                 )
                 raise Conflict("disposal.incomplete", message, hint="tag them again, then rerun the job")
 
-    async def _mark(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
+    async def _add_delete_markers(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
         """Adds a delete marker wherever deleting the current version would expose a retained one."""
         _, listing = self._read(job.arguments)
         page, going = Page(rows=(), more=True, key=""), ""

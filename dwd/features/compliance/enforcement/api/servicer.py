@@ -52,7 +52,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def EnableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.ComplianceStatus:
         scope = _parse_scope(request)
         await enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
-        await self._sessions.sign_in(str(peer_of(context)))  # one from an earlier time may be kept
+        await self._sessions.sign_in(str(peer_of(context)))  # an old session may still be stored
         return _status((await self._assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:

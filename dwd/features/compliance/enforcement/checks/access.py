@@ -96,5 +96,5 @@ class AccessChecks:
 
 
 def read() -> Request:
-    """Returns the read of an object that does not exist."""
+    """Returns a GET request for an object that does not exist."""
     return Request(method="GET", key=self_test_key())

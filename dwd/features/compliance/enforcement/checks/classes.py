@@ -1,6 +1,6 @@
 """The checks of data classes and of card numbers.
 
-A canary's write carries a precondition that cannot hold, so it stores nothing even where it is not refused. No
+A self-test's write carries a precondition that cannot hold, so it stores nothing even where it is not refused. No
 self-test tries to delete a real version: it asks the guard that all deletions ask.
 """
 

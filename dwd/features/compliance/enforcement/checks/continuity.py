@@ -23,7 +23,7 @@ from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
 from dwd.features.slo.reader import SloReader
 
 BACKUP_DAYS_MAX = 31
-"""A backup, and a verification that reads its content, must be no older."""
+"""The maximum age of the last backup, and of the last verification that read its content."""
 DRILL_DAYS_MAX = 366
 
 

@@ -31,14 +31,14 @@ _WEAK_SIGNATURES = violation(
 
 @frozen
 class CryptoChecks:
-    """`signature_v2` is true if this node accepts that version even under a framework."""
+    """The cryptography checks. `signature_v2` is true if this node accepts SigV2 even under a framework."""
 
     ages: KeyAges
     cluster: ClusterId
     clock: Clock
     signature_v2: bool
     elsewhere: Callable[[CheckId], CheckFinding | None]
-    """Returns what another node has reported of itself."""
+    """Returns a violation of the check that another node has reported about itself."""
 
     async def weak_signatures(self, _: Scope) -> CheckFinding | None:
         return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)

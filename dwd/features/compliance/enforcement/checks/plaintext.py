@@ -1,7 +1,7 @@
 """Searches all versions in a scope's buckets for one that is not encrypted, a bounded step at a time.
 
 Turning encryption on leaves older objects as they are, so the setting of a bucket proves nothing about them. The
-search keeps its position in control, and any node can take the next step.
+search keeps its position in the control group, and any node can take the next step.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ _ALL = frozenset(Framework)
 
 @frozen(kw_only=False)
 class Entry:
-    """`promise` is a sentence that says what is refused."""
+    """The frameworks that require a check. `promise` is a sentence that says what the check refuses."""
 
     frameworks: frozenset[Framework]
     promise: str

@@ -102,7 +102,7 @@ def entries_between(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: in
 
 
 def worst(standings: Iterable[CheckStatus]) -> CheckStatus:
-    """Returns the one with the worst state, and of those the oldest."""
+    """Returns the status with the worst state. In a tie, the oldest wins."""
     return max(standings, key=lambda status: (_RANKS[status.state], -status.since_ms))
 
 

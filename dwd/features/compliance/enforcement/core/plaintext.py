@@ -9,7 +9,10 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Search:
-    """The fields `clean_*` describe the last search that ended without a find. Rows include delete markers."""
+    """The state of a search for unencrypted objects. Row counts include delete markers.
+
+    The `clean_*` fields describe the last search that finished without finding any.
+    """
 
     began_ms: int = 0
     """It is 0 while no search is under way."""

@@ -19,7 +19,7 @@ Guard = Mapping[CheckId, Framework]
 
 
 class Switches:
-    """What the stored settings enable."""
+    """The frameworks and checks that the stored settings enable, for the cluster and for each bucket."""
 
     def __init__(self, texts: Mapping[str, str]) -> None:
         stored = Texts(texts)
