@@ -163,7 +163,7 @@ def _encode_allowance(allowance: Allowance) -> pb.Allowance:
 
 
 async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockout]:
-    """Ends the lockouts that the target names, and forgets their strikes. Returns them. Raises NotFound."""
+    """Ends and returns the lockouts that match `target`, and resets their repeat counts. Raises NotFound."""
     target = _normalize_target(target)
     matching = [lockout for lockout in await store.newest_lockouts() if lockout.subject.is_named(target)]
     if not (ended := [lockout for lockout in matching if now_ms < lockout.until_ms]):

@@ -36,7 +36,7 @@ CHECK_SECONDS = 2.0
 """Both the timeout of a health check and the pause before the next one."""
 CHECKS_IN_A_ROW = 2
 PROBES = ("/health/region", "/health/ready")
-"""The second one decides only while the first fails everywhere."""
+"""The health check paths. The second is used only while the first fails in every region."""
 SENT, UNSENT = 6, 3
 _REGIONS = ("east", "west")
 _FENCE = ("failover", "region", "east", "--to", "west", "--unplanned", "--reason", "drill")
@@ -185,7 +185,7 @@ def _record_client_rto(drill: DrillRun, client: Client, who: str) -> None:
 
 
 def _knows_lag(health: Any) -> bool:
-    """Returns whether west has a report in which east no longer reaches it, and is ahead."""
+    """Returns whether west has received east's report that west is unreachable and lags behind."""
     observations = (
         entry for region in health["regions"] if region["name"] == "west" for entry in region["observations"]
     )
@@ -195,7 +195,7 @@ def _knows_lag(health: Any) -> bool:
 
 
 class Client:
-    """Makes one write after another. `write` returns the region that took it, and raises DwError."""
+    """Simulates a client that writes continuously. `write` returns the accepting region or raises DwError."""
 
     def __init__(self, clock: Clock, write: Callable[[], Awaitable[str]]) -> None:
         self._clock, self._write = clock, write
@@ -205,11 +205,11 @@ class Client:
 
     @property
     def gap_seconds(self) -> float:
-        """The longest time without an acknowledged write, which may still last."""
+        """The longest time without an acknowledged write, including any current outage."""
         return round(max(self._gap_seconds, self._clock.monotonic() - self._served_at), 3)
 
     async def is_served_by(self, region: str) -> bool:
-        """Returns whether that region took the newest write that has ended."""
+        """Returns whether `region` accepted the most recently completed write."""
         return self._region == region
 
     async def run(self) -> None:
@@ -226,7 +226,7 @@ class Client:
 
 
 class Balancer:
-    """Chooses among regions, the client's own first. `passes(region, probe)` may raise DwError."""
+    """Simulates a load balancer that prefers the client's own region. `passes(region, probe)` may raise DwError."""
 
     def __init__(self, regions: Sequence[str], passes: Callable[[str, str], Awaitable[bool]]) -> None:
         self._passes = passes

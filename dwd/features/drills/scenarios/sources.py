@@ -38,9 +38,9 @@ class Source:
 
 
 async def survey(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
-    """Returns the repository, and the bytes that one copy needs. Raises NotFound, InvalidArgument.
+    """Returns the repository's name and the size of one restored copy in bytes. Raises NotFound or InvalidArgument.
 
-    A repository that is damaged or out of reach is no reason to refuse. The drill is to fail, and report it.
+    A damaged or unreachable repository does not raise here. The drill should run, fail and report it.
     """
     names = [spec.repo] if spec.repo else [record.name async for record in repos(dr).each()]
     if len(names) != 1:
@@ -75,7 +75,7 @@ async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
         return Source(manifest=(await reader.view_at(stamp, policy=spec.policy)).manifest, stamp=stamp)
     if spec.scenario == POINT_IN_TIME:
         manifest, reach = await reader.latest(policy=spec.policy)
-        whole_ms = Stamp(stamp_of(stamp_ms(reach)) - 1)  # a time names all of its millisecond
+        whole_ms = Stamp(stamp_of(stamp_ms(reach)) - 1)  # a time includes its whole millisecond
         return Source(manifest=manifest, stamp=max(manifest.cut, whole_ms))
     last_backups = {record.value.policy: record.value.backup async for record in runs(dr, repo).each()}
     manifests = await reader.manifests(spec.policy)
@@ -96,7 +96,10 @@ async def source_of(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
 async def restore_into(
     drill: DrillRun, scratch: ScratchCluster, *, nodes: int = 1, identity: Identity | None = None
 ) -> Source:
-    """Restores, and adds the proof. Without `identity` the cluster's own copy of the repository's key is used."""
+    """Restores a backup into the scratch cluster, and records the verification checks.
+
+    Without `identity`, it uses the repository key stored in this cluster.
+    """
     dr, name = drill.dr, drill.spec.repo
     source, repo = await source_of(dr, name, drill.spec), await require_repo(dr, name)
     manifest, replays = source.manifest, source.stamp > source.manifest.cut

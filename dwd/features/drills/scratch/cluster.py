@@ -28,11 +28,11 @@ class ScratchCluster:
         )
 
     async def dev(self, *words: str) -> None:
-        """Runs a verb of `dwctl dev`."""
+        """Runs a `dwctl dev` subcommand."""
         await self._scratch_dir.dwctl("dev", *words, "--dir", str(self.root))
 
     async def dwctl(self, *words: str, region: str = "") -> Any:
-        """Runs any other verb, and returns its JSON."""
+        """Runs a dwctl command against the scratch cluster, and returns its JSON output."""
         return await self._scratch_dir.dwctl(*words, "--context", str(self.root / region / "cluster.json"))
 
     async def passes(self, region: str, probe: str) -> bool:
@@ -43,7 +43,7 @@ class ScratchCluster:
             return response.ok
 
     def bucket(self, name: str, *, node: int = 1, region: str = "") -> HttpBucket:
-        """Returns an S3 client that talks to one node. They are numbered from 1."""
+        """Returns an S3 client for one node. Nodes are numbered from 1."""
         s3 = (self.document["regions"][region] if region else self.document)["s3"]
         keys = FixedCredentials(Keys(access_key=s3["access_key"], secret_key=s3["secret_key"]))
         return HttpBucket(

@@ -28,9 +28,9 @@ from dwd.runtime.processes import ended
 CLEAR_SECONDS = 30.0
 DAEMON_BYTES = 256 * MIB
 KEPT_FREE_SHARE = 0.07
-"""This is more than the default reserve of devices, below which a node on the same disk refuses writes."""
+"""The fraction of the disk left free. It exceeds the default device reserve, below which nodes refuse writes."""
 _CLIENT = "dwctl"
-"""It is started as a process, and never imported from here."""
+"""The CLI package, which is only started as a process and never imported here."""
 _PREFIX = "drill-"
 _OWN_VARIABLES = ("DWD_", "DWCTL_CLUSTER", "NOTIFY_SOCKET", "WATCHDOG_", "OTEL_")
 
@@ -47,7 +47,7 @@ class ScratchDirectory:
             os.write(self._pipe, b".")
 
     async def dwctl(self, *words: str, variables: Mapping[str, str] | None = None) -> Any:
-        """Runs dwctl and returns its JSON output. Raises DwError with its error message if there is none."""
+        """Runs dwctl and returns its JSON output. Without output, raises DwError with dwctl's error message."""
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(_OWN_VARIABLES)}
         own = {reaper.MARK: str(self.root), "XDG_CONFIG_HOME": str(self.root / "home")}
         with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:

@@ -3,8 +3,8 @@
 Invariants: memory is bounded whatever clients send, and failures never displace successful requests. Only a checksum of
 an unknown key is kept, because it may be a secret that was typed into the wrong field.
 
-It also recognizes what ransomware does to an object: it reads it, and writes bytes that look random in its place.
-Only one object in ONE_IN is followed. A keyed hash of its name decides which, so an attacker cannot tell.
+This module also detects ransomware, which reads an object and then overwrites it with random-looking bytes.
+Only one object in ONE_IN is tracked. A keyed hash of the name selects it, so an attacker cannot tell which.
 """
 
 from __future__ import annotations
@@ -22,10 +22,13 @@ USES_MAX = 1_000
 Above half the limit, unsigned requests get no new rows. Above the limit, signed requests are counted without a bucket.
 """
 _ROW_LIMITS = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
-"""The row counts up to which a signed request keeps its bucket, and its address. Harmful ones have a reserve."""
+"""The row counts beyond which a signed request is counted without its bucket, and without its address.
+
+Harmful requests have higher limits.
+"""
 ADDRESSES_MAX = 250
 KEYS_MAX = 64
-"""The limit on existing keys, and on unknown ones, for one address in one report."""
+"""The most keys tracked per address and report. Existing and unknown keys each have this limit."""
 ONE_IN = 5
 SECRET_BYTES = 16
 FOLLOWED_MAX = 4_096
@@ -90,7 +93,7 @@ class ActivityCounts:
         return bool(self._uses or self._failures)
 
     def is_urgent(self) -> bool:
-        """Returns whether it holds anything but plain reads and writes."""
+        """Returns whether the counts include failed sign-ins, deletes or suspected ransomware writes."""
         return bool(self._failures) or any(use.deletes or use.scrambled for use in self._uses.values())
 
     def use(self, who: str, credential: str, address: str, bucket: str, presigned: bool, harmful: bool = False) -> Use:
@@ -163,9 +166,9 @@ class Overwrites:
 
 
 def looks_encrypted(sample: bytes) -> bool:
-    """Judges the first few hundred bytes of an object by how many different values they hold.
+    """Guesses from the number of distinct values in an object's first bytes whether it is encrypted.
 
-    That stands in for their entropy at a tenth of its cost. Random bytes hold 256 (1 - (255/256)^n) values on average.
+    This approximates entropy at a tenth of the cost. On average, n random bytes have 256 (1 - (255/256)^n) values.
     """
     if len(sample) < SAMPLE_BYTES_MIN or sample.startswith(_COMPRESSED_MAGIC) or sample[4:8] == b"ftyp":
         return False

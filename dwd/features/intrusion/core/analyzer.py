@@ -82,7 +82,7 @@ class Misuse:
         new = is_account and bool(network) and not use.presigned and _learn_network(round_, caller, network)
         if use.regranted:
             _ = self._regranted.add(use.bucket, 1, round_.now_ms)
-        # What comes from a new network is counted apart, so that the owner's own work neither adds to it nor hides it.
+        # Traffic from a new network is counted separately, so the owner's work neither inflates nor hides it.
         account = f"{use.who or address} {new}"
         amounts = (
             (Detector.RATE, f"{account} {use.credential}", use.requests),

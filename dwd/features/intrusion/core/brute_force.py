@@ -76,7 +76,7 @@ class SignInDetectors:
             round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
 
     def _tried(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
-        """Counts one more key that an address has tried. Once it is blocked, it counts no more against its network."""
+        """Counts a key that an address has tried. A blocked address no longer counts against its network."""
         address, network = cidrs_of(caller.place)
         if round_.watches(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
             self._count_distinct(round_, detector, Subject(place=address), key, caller.place)

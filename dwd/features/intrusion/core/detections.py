@@ -16,7 +16,10 @@ from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, S
 from dwd.features.intrusion.core.settings import Policy
 
 CHANGES_MAX = 50
-"""A round changes about this many lockouts, and as many accounts' networks. A continuing attack is detected again."""
+"""The approximate limit per round on changed lockouts, and on accounts whose known networks change.
+
+An attack that continues is detected again in a later round.
+"""
 _BLOCKING = frozenset({Detector.SPRAYING, Detector.ENUMERATION})
 
 
