@@ -20,7 +20,7 @@ SLOWED = "security.slowed"
 
 
 class LockoutFilter:
-    """The lockouts in force on one node. `suspects` are the credentials that they name."""
+    """Enforces the active lockouts on one node. `suspects` holds the credentials that have a lockout."""
 
     def __init__(self, directory: Directory, policy: Policy, clock: Clock) -> None:
         self._directory, self._policy, self._clock = directory, policy, clock
@@ -63,9 +63,9 @@ class LockoutFilter:
                 raise Busy(SLOWED, "the key is throttled", hint=hint, retry_after_seconds=1)
 
     def mask(self, credential: str, address: str) -> Unauthenticated | None:
-        """Returns what to answer instead of the true reason why a sign-in failed.
+        """Returns the error to send instead of the true reason for a failed sign-in, if any.
 
-        Without it a blocked address would learn which keys exist, and a locked guesser which guess was right.
+        Otherwise a blocked address would learn which keys exist, and a locked-out attacker which guess was right.
         """
         lock = next(
             (lockout for lockout in self._find_lockouts(credential, address) if lockout.answer is Action.LOCK), None

@@ -76,7 +76,7 @@ class IntrusionMiddleware:
             _STOPPED.add(request.count, code=request.code)
         elif request.unproven and not request.who:
             self._count_failure(request)
-        elif request.who or request.bucket:  # else it is a probe, which must not keep an idle cluster talking
+        elif request.who or request.bucket:  # skips probes, which would keep an idle cluster sending reports
             self._count_use(request)
 
     def _count_use(self, request: Request) -> None:

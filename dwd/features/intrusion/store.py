@@ -30,7 +30,7 @@ LOCKOUTS = "security.lockout/"
 ALLOWED = ("security.allowed", "security.allowed-sql")
 FAMILIAR = "security.familiar/"
 ADMINS_MAX = 100
-"""Missing an administrator can only make another one seem to be the last."""
+"""The most admin credentials read. Missing one is safe: it can only make another admin seem to be the last."""
 SWEPT_AT_ONCE = 8
 """Each write of known networks also checks this many accounts for expired records."""
 
@@ -61,7 +61,7 @@ class IntrusionStore:
         return sorted(entries, key=lambda entry: entry.target)
 
     def list_for(self, allowance: Allowance) -> Records[Allowance]:
-        """Returns the one of `allow_lists` that keeps such an entry."""
+        """Returns the allow-list in which this entry is stored."""
         plain, with_sql = self.allow_lists
         return with_sql if Detector.SQL_INJECTION in allowance.detectors else plain
 
@@ -87,7 +87,7 @@ class IntrusionStore:
         return "" if row is None else f"user/{row.owner}"
 
     async def write(self, lockouts: Mapping[str, Lockout | None], learnt: Mapping[str, KnownNetworks]) -> None:
-        """Makes all these changes in one command, or none."""
+        """Stores the lockouts and known networks atomically. A lockout of None is removed."""
         bodies = await self._sweep_idle_accounts() if learnt else {}
         bodies |= {f"{FAMILIAR}{who}/": to_json(familiar) for who, familiar in learnt.items()}
         bodies |= {LOCKOUTS + name: to_json(lockout) if lockout else b"" for name, lockout in lockouts.items()}
@@ -127,7 +127,7 @@ def _convert_key(answer: AccessKeyAnswer) -> Credential | None:
     )
 
 
-# A change of any record has all of them read anew. Parsing only those that differ keeps that short.
+# All records are reread whenever any record changes. The caches avoid parsing the unchanged ones again.
 @lru_cache(maxsize=2 * (GUESSERS_MAX + MISUSERS_MAX))
 def _decode_lockout(body: bytes) -> Lockout:
     return from_json(Lockout, body)

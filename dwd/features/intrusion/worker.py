@@ -37,7 +37,7 @@ from dwd.runtime.turns import in_turns
 from dwd.runtime.worker import Progress
 
 REPORTS_PER_SECOND = 20
-"""The nodes of a large cluster wait longer with plain traffic, so that together they send no more than this."""
+"""The cluster-wide rate limit for non-urgent reports. Nodes of a larger cluster report less often."""
 INBOX_ROWS_MAX = 5_000
 FAILING_SHOWN = 10
 
@@ -50,7 +50,7 @@ _MISSED = counter(
 
 
 class Leaders(Protocol):
-    """Calls the monitor of another node. Raises what calls between nodes raise."""
+    """Sends reports to the leader (`tell`) and fetches its top failing addresses. Methods raise RPC errors."""
 
     async def tell(self, node: NodeId, report: Report) -> None: ...
 
@@ -70,18 +70,18 @@ class IntrusionWorker:
         self.store, self.policy = IntrusionStore(meta, clock), DEFAULTS
         self._filter = LockoutFilter(self.store, self.policy, clock)
         self.intrusion = IntrusionMiddleware(self._filter, self.store, secrets.token_bytes(SECRET_BYTES))
-        self.intrusion.on_canary = self._rehearse
+        self.intrusion.on_canary = self._record_trial_failure
         self._analyzer: Analyzer | None = None
         self._inbox: list[Report] = []
         self._unsent: Report | None = None
         self._sent_at = -math.inf
-        self._rehearsals: dict[str, LockoutTrial] = {}
+        self._trials: dict[str, LockoutTrial] = {}
 
     def follow(self) -> None:
         """Reloads the policy and lockouts from this node's copy of the control group, if it has one."""
         with suppress(Unavailable):
             now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
-            rehearsed = [lockout for trial in self._rehearsals.values() for lockout in trial.lockouts.in_force(now_ms)]
+            rehearsed = [lockout for trial in self._trials.values() for lockout in trial.lockouts.in_force(now_ms)]
             self._filter.follow(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             # Below that version some node has no monitor, and a lockout would not hold there.
             self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
@@ -122,16 +122,16 @@ class IntrusionWorker:
 
     @contextmanager
     def lockout_trial(self, canary: str) -> Iterator[None]:
-        """Inside, failed self-tests with this credential lock it out at once, in this node's memory only."""
-        self._rehearsals[canary] = LockoutTrial(canary)
+        """Within the block, failed self-test sign-ins lock this credential out at once, in this node's memory only."""
+        self._trials[canary] = LockoutTrial(canary)
         try:
             yield
         finally:
-            del self._rehearsals[canary]
+            del self._trials[canary]
             self.follow()
 
-    def _rehearse(self, request: Request) -> None:
-        if request.code in GUESSES and (trial := self._rehearsals.get(request.credential)) is not None:
+    def _record_trial_failure(self, request: Request) -> None:
+        if request.code in GUESSES and (trial := self._trials.get(request.credential)) is not None:
             trial.fail(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
             self.follow()
 
@@ -142,7 +142,7 @@ class IntrusionWorker:
     async def _send(self, report: Report) -> None:
         """Sends a report, and keeps it for a retry only if it certainly did not arrive.
 
-        Counted twice, three failures would lock a key.
+        If a report were counted twice, three failures would be enough to lock a key.
         """
         self._unsent = None
         try:

@@ -5,10 +5,10 @@ samples are deleted. Samples that a process left behind become chunks at the nex
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;
-* every gain is in the chunks of exactly one resolution that are not `folded`, until the coarsest resolution lets it go;
-* age is counted in stretches that were recorded, so no step of the clock deletes anything.
+* each counter increase is in exactly one resolution's chunks that are not yet downsampled (`folded`), until it expires;
+* age is counted in recorded stretches, so a clock jump deletes nothing.
 
-Hazard: the history is not authoritative. A damaged chunk is a gap, and a damaged file is begun anew.
+Hazard: the history is not authoritative. A damaged chunk is a gap, and a damaged file is recreated.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ FOLDS_A_ROUND = 25
 EVICTIONS_A_ROUND = 25
 APPLICATION_ID = 0x64776448
 FORMATS = (1,)
-"""A new archive begins at the first. Offline migrations bring it to the others (`dwd.features.upgrade.offline`)."""
+"""The file formats. A new archive uses the first, and `dwd.features.upgrade.offline` migrates it to later ones."""
 _SCHEMA = """
 CREATE TABLE journal (at INTEGER NOT NULL, samples BLOB NOT NULL) STRICT;
 CREATE TABLE timeline (one INTEGER PRIMARY KEY, last REAL NOT NULL, ahead REAL NOT NULL) STRICT;
@@ -79,7 +79,7 @@ class Archive:
         self, path: Path, *, on_evicted: Callable[[int], None], vfs: str = "", bytes_max: int = BYTES_MAX
     ) -> None:
         self.saved_until = 0
-        """The stretches of this process that end by then are in the file."""
+        """The time up to which this process's completed stretches have been saved to the file."""
         self.used_bytes = 0
         self.is_folding = False
         """True while downsampling has a backlog."""
@@ -125,7 +125,7 @@ class Archive:
         self.extend([(at, samples)], at, ahead)
 
     def extend(self, slots: Iterable[tuple[int, Mapping[str, Sample]]], at: int, ahead: float) -> None:
-        """Does as `append` for several samples, in one transaction. The newest is that of `at`."""
+        """Stores several samples like `append`, in one transaction. `at` is the newest sample's time."""
         with self._connect() as db:
             rows = [(start, pack_samples(samples)) for start, samples in slots]
             self._make_room(db, sum(len(packed) for _, packed in rows))
@@ -136,7 +136,7 @@ class Archive:
                 _expire(db)
 
     def drop_after(self, at: int) -> None:
-        """Forgets what was recorded under a clock that was ahead."""
+        """Deletes the data after `at`, which was recorded while the clock was ahead."""
         with self._connect() as db, _transaction(db):
             db.execute("DELETE FROM journal WHERE at > ?; DELETE FROM chunks WHERE start > ?", (at, at))
             for finer, coarser in pairwise(RESOLUTIONS):  # these stretches seemed to have passed, and have not
@@ -146,9 +146,9 @@ class Archive:
         self.saved_until, self._recovered = 0, False
 
     def chunks(self, metric: str, resolution: Resolution, since: float, until: float) -> Iterator[tuple[Chunk, float]]:
-        """Yields the chunks between two times, the oldest first, each with the time up to which it counts.
+        """Yields the chunks in a time range, oldest first, each with the time up to which it should be used.
 
-        Coarser ones stand in where `resolution` does not reach back, and finer ones where it is not made yet.
+        Coarser chunks cover times too old for `resolution`, and finer chunks cover times not yet downsampled.
         """
         with self._connect() as db:
             chosen: list[tuple[int, int, float]] = []
@@ -255,7 +255,7 @@ class Archive:
         db.pragma("page_size", PAGE_BYTES)
         db.pragma("locking_mode", "EXCLUSIVE")
         db.pragma("journal_mode", "WAL")
-        # Only checkpoints sync. A loss of power takes the last minutes, and leaves the file whole.
+        # Only checkpoints sync. A power failure loses the last minutes, but leaves the file intact.
         db.pragma("synchronous", "NORMAL")
         db.pragma("cache_size", 512)
         db.pragma("max_page_count", int(pages * FILE_SHARE))

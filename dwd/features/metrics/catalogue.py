@@ -57,7 +57,7 @@ def kind(instrument: metrics.Instrument) -> str:
 
 
 def reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
-    """Returns how the metric can be read, the usual way first."""
+    """Returns the read functions that the metric supports, with the default first."""
     if isinstance(instrument, metrics.Histogram):
         return Read.QUANTILE, Read.MEAN, Read.RATE, Read.INCREASE
     if isinstance(instrument, metrics.Counter):

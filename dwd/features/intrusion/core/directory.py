@@ -1,6 +1,6 @@
-"""What the monitor needs to know of accounts and buckets.
+"""Defines the account and bucket data that intrusion detection needs.
 
-That includes the networks from which an account has signed in. A brute-force attack cannot lock it out of them.
+This includes the networks from which an account has signed in. Brute force cannot lock the account out there.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 
 NETWORKS_MAX = 32
-"""An account with this many networks is used from everywhere. It learns no more until one is forgotten."""
+"""The most known networks per account. At this limit, no network is added until an old one expires."""
 NEW_MS = DAY_SECONDS * 1000
 """A network counts as new for this long after its first use."""
 RENEW_MS = 7 * DAY_SECONDS * 1000
@@ -30,7 +30,7 @@ class Network:
 
 @frozen
 class KnownNetworks:
-    """A record in the control group. `since_ms` is the time of the account's first request, or 0 before it."""
+    """An account's known networks, stored in the control group. `since_ms` is its first request's time, or 0."""
 
     since_ms: int = 0
     networks: tuple[Network, ...] = ()
@@ -67,7 +67,7 @@ class Credential:
     who: str
     created_ms: int
     admin_since_ms: int = 0
-    """When its account was made, if that is an administrator."""
+    """When the credential's account was created if it is an administrator, and otherwise 0."""
 
 
 class Directory(Protocol):
@@ -80,7 +80,7 @@ class Directory(Protocol):
         ...
 
     def owner(self, bucket: str) -> str:
-        """Returns the account that owns the bucket, or nothing where there is no such bucket."""
+        """Returns the account that owns the bucket, or "" if the bucket does not exist."""
         ...
 
     def familiar(self, who: str) -> KnownNetworks: ...

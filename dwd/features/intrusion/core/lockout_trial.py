@@ -1,4 +1,4 @@
-"""Tries a lockout on the self-test's key. It uses the real detector and policy, and stores nothing."""
+"""Simulates a lockout of the self-test's key. It uses the real detector and policy, and stores nothing."""
 
 from __future__ import annotations
 

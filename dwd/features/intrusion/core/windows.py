@@ -1,6 +1,6 @@
 """Sliding windows over many subjects, in bounded memory.
 
-Invariant: a window holds at most CELLS_MAX cells. Past that it forgets the subjects that it heard of least recently.
+Invariant: a window holds at most CELLS_MAX cells. Beyond that it evicts the least recently seen subjects.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SLOTS = 12
 
 
 class _Window(Generic[Cell]):
-    """Each subject has cells that hold a number, the oldest first."""
+    """The base of sliding windows. It maps each subject to its numeric cells, oldest first."""
 
     def __init__(self, seconds: int) -> None:
         self._span_ms = seconds * 1000

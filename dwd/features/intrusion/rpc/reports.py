@@ -1,4 +1,4 @@
-"""The calls from a node's monitor to that of the leader of control."""
+"""Sends a node's intrusion detection calls to the control group leader."""
 
 from __future__ import annotations
 

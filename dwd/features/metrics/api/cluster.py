@@ -39,11 +39,11 @@ SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
 """The timeout for probing a node that failed last time, before it is sent the real query."""
 QUERIES_CACHED = 256
-"""Alert rules ask the same queries every few seconds."""
+"""The size of the query caches. Alert rules repeat the same queries every few seconds."""
 REQUESTS_CACHED, REQUEST_BYTES_MAX = 16, 32 * KIB
-"""The due rules form only a few different requests. A larger request is parsed each time."""
+"""Limits of the parsed request cache. Alert rules send few distinct requests. Larger requests are not cached."""
 MERGED_VALUES_MAX = 100
-"""A result is not kept if the nodes sent more numbers for it."""
+"""A merged result is cached only if the nodes sent at most this many values for it."""
 MERGE_SECONDS = 0.1
 """Nodes must answer this long before the deadline."""
 
