@@ -54,7 +54,7 @@ def unpack_chunk(packed: bytes) -> Chunk:
 
 
 def pack_samples(samples: Mapping[str, Sample]) -> bytes:
-    """Encodes one metric at a time: the encoder holds the interpreter's lock, and so the event loop, until it ends."""
+    """Encodes the samples one metric at a time, because each JSON call holds the GIL and blocks the event loop."""
     members = (_dump_json(metric) + b":" + _dump_json(list(sample.items())) for metric, sample in samples.items())
     return _compress(b"{" + b",".join(members) + b"}")
 

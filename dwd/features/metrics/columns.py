@@ -3,11 +3,11 @@
 | metric | parts of a series | a slot holds |
 | --- | --- | --- |
 | gauge | `mean`, `min`, `max` | what was seen in the slot; `min` and `max` are left out where they equal `mean` |
-| counter | `count` | what it gained in the slot, so a restart takes nothing away |
-| histogram | `count`, `sum`, a part for each bucket that was used | what each gained in the slot |
+| counter | `count` | its increase in the slot, so a restart loses nothing |
+| histogram | `count`, `sum`, a part for each bucket that was used | each part's increase in the slot |
 
-NaN marks a slot in which nothing was recorded. A coarse gauge that was gone at the end of some slots also has the part
-`ended`, which is 1 in those.
+NaN marks a slot in which nothing was recorded. A downsampled gauge that disappeared also has the part
+`ended`, which is 1 in each slot at whose end the gauge was absent.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Chunk:
         return self.start + self.slots * self.step
 
     def put(self, at: int, sample: Sample) -> None:
-        """Fills the slot that holds the second `at`. Gains add to what the slot has; a gauge's value replaces it."""
+        """Stores a sample in the slot that contains the second `at`. Increases are added; gauge values replace."""
         slot = (at - self.start) // self.step
         self.slots = max(self.slots, slot + 1)
         for labels, values in sample.items():

@@ -1,4 +1,4 @@
-"""Answers a query: each node reduces its own chunks to a partial answer, and whoever asked merges those.
+"""Answers a query: each node reduces its own chunks to a partial answer, and the querying node merges them.
 
 A partial answer holds what can be merged without error: sums and counts for means, buckets for quantiles.
 
@@ -42,21 +42,22 @@ Partial = dict[Labels, Parts]
 """For each group, columns with one number for each point of the span."""
 Fold = Callable[[float, float], float]
 _Range = tuple[int, int, int, float, float]
-"""A point, the slice of slots that touch its window, and the shares of the first and the last that lie outside it."""
+"""A point, the slot range that overlaps its window, and the fractions of the first and last slot outside it."""
 
 
 @dataclass(slots=True)
 class Held:
-    """Counts the numbers that the evaluations of one call hold together."""
+    """Counts the values in memory across all evaluations of one call, to enforce a shared limit."""
 
     values: int = 0
 
 
 @dataclass(slots=True, kw_only=True)
 class Evaluation:
-    """Reduces the chunks of one node, which are given one after the other, the oldest first.
+    """Reduces one node's chunks to a partial answer. Pass the chunks in order, oldest first.
 
-    Each window is a pair of seconds since 1970. A slot that lies partly in a window gives that share of its gains.
+    Each window is a start and end in Unix seconds. A slot partly inside a window contributes that fraction of its
+    increase.
     """
 
     query: Query

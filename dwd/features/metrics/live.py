@@ -13,12 +13,12 @@ from dwd.runtime.observability.query import Query
 
 ANSWERS_MAX = 256
 SERIES_MAX = 100
-"""The answer of a gauge with more series is not kept."""
+"""Results are not cached for gauges with more series than this."""
 _QUERY_EFFORT = 10
 
 
 class LiveAnswers:
-    """Every call reads the gauges. The answers are shared, so callers must not change them."""
+    """Evaluates queries on current gauge values. Results are shared, so callers must not modify them."""
 
     def __init__(self) -> None:
         self._answers: dict[tuple[str, Query], tuple[Sample, Partial]] = {}

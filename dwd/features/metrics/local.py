@@ -1,10 +1,10 @@
-"""One node's history: it takes samples, and gives this node's share of each answer.
+"""Samples one node's metrics, and computes this node's partial answer to each query.
 
-The event loop owns what is in memory, and works on it in pieces. One thread owns the file. Nothing waits for that
-thread while it fails or hangs: samples then stay in memory alone, and answers have gaps before them.
+The event loop owns the in-memory data and processes it in small steps. One thread owns the file. Nothing waits for that
+thread while it fails or hangs: samples then stay only in memory, and older data is missing from answers.
 
-Hazard: while a node is quiet, its samples reach the disk only with their stretch, or with the first sample after a
-change. So a crash loses up to ten minutes in which nothing happened.
+Hazard: an idle node writes samples only when their ten-minute stretch ends, or with the first sample after a change. A
+crash can therefore lose up to ten idle minutes.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from dwd.runtime.observability.query import Query, Read, Span
 STEP_SECONDS_MIN = 2.0
 """The smallest change of the wall clock against the monotonic clock that counts as a clock step."""
 UNDONE_SECONDS_MAX = 5.0
-"""A step back undoes a step forward when they differ by no more than this."""
+"""A backward clock jump cancels a forward jump if their sizes differ by at most this."""
 STEP = FINEST.step
 DISK_SECONDS = 5.0
 """How long a sample waits for the disk. It is less than a step, so that the next sample is on time."""
@@ -40,7 +40,7 @@ HUNG_SECONDS = 25.0
 READS_MAX = 32
 SERIES_A_TURN = 64
 WINDOWS_MAX = 50_000
-"""Bounds the queries of one call times their points."""
+"""The limit on the number of queries times the number of points in one call."""
 RANGES_AT_ONCE = 4
 """The most range queries evaluated at once, which bounds their memory. Alerts query only a single point."""
 SKEW_SECONDS_MIN = 5.0
@@ -66,7 +66,7 @@ class Turns(Protocol):
 
 @asynccontextmanager
 async def range_slot(slots: asyncio.Semaphore, span: Span, seconds: float) -> AsyncIterator[None]:
-    """Holds a slot where the span has several points. Raises Busy if none comes free in time."""
+    """Acquires a permit for a query with several points. Raises Busy if none becomes free within `seconds`."""
     if span.points == 1:
         yield
         return
@@ -296,17 +296,14 @@ def _build_windows(query: Query, span: Span, ends: list[int]) -> list[tuple[floa
 
 
 class Timeline:
-    """The time by which the history is kept. It follows the machine's clock, but it does not run backwards with it.
+    """Provides the history's time in Unix seconds. It follows the wall clock, but does not jump backward with it.
 
-    | the clock | the timeline |
-    | --- | --- |
-    | steps back | goes on as before, and is ahead of the clock from then on |
-    | steps forward | first gives up what it is ahead; the rest is a gap, because a machine that slept looks the same |
-    | steps forward, and later back by as much | returns too; what was recorded in between is dropped |
+    * If the clock jumps back, the timeline continues, and stays ahead of the clock.
+    * If the clock jumps forward, the timeline first gives up its lead. The rest becomes a gap, because a suspended
+      machine looks the same.
+    * If a forward jump is later undone, the timeline goes back too, and the data recorded in between is dropped.
 
-    Queries are moved by the difference between this time and the asker's, so "an hour ago" is the same on all nodes.
-
-    Times are seconds since 1970.
+    Queries are shifted by the offset from the caller's clock, so "an hour ago" means the same on all nodes.
     """
 
     def __init__(self, clock: Clock) -> None:

@@ -1,4 +1,4 @@
-"""Writes a query in PromQL, so that rules and dashboards ask Prometheus what the built-in history is asked.
+"""Translates queries to PromQL, so that rules and dashboards can run the same queries on Prometheus.
 
 Prometheus gets the label `node` from its scrape configuration (`deploy/prometheus/prometheus.yml`).
 """

@@ -1,4 +1,4 @@
-"""Samples this process's metrics, and keeps the newest samples in memory, so alerts are judged without the disk."""
+"""Samples this process's metrics, and keeps the newest samples in memory, so alerts need no disk reads."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Sampler:
 
     def __init__(self, instruments: Callable[[], Iterable[metrics.Instrument]]) -> None:
         self.left_out = 0
-        """How many series the last sample had no room for."""
+        """The number of series omitted from the last sample because of SERIES_MAX."""
         self._instruments = instruments
         self._sums: dict[str, dict[metrics.Key, float]] = {}
         self._shapes: dict[str, dict[metrics.Key, metrics.Distribution]] = {}
@@ -66,7 +66,7 @@ class Sampler:
         sample = _create_empty_sample(sums)
         for key, value in () if sums == before else sums.items():
             if gained := value - before.get(key, 0):
-                # A series that fell has ended and begun anew, as those of buckets do.
+                # A decrease means that the series was reset, as happens with per-bucket series.
                 sample[_as_labels(key)] = {COUNT: gained if gained > 0 else value}
         return sample
 
@@ -101,7 +101,7 @@ def _as_labels(key: metrics.Key) -> Labels:
 
 @frozen
 class Stretch:
-    """The chunks of all metrics from `start` to `end`. It begins with its first sample, and ends on the grid."""
+    """The chunks of all metrics in one time range. It starts at its first sample and ends at an aligned boundary."""
 
     start: int
     chunks: dict[str, Chunk] = field(default_factory=dict)
@@ -129,7 +129,7 @@ class Recent:
         """When the newest slot ends."""
         self._stretches: deque[Stretch] = deque(maxlen=CLOSED_STRETCHES + 1)
         self._last: dict[str, tuple[Sample, int]] = {}
-        """Each metric's newest sample, and how many more slots it has filled that its chunk does not show yet."""
+        """Each metric's newest sample, and the number of its repeats not yet written to the chunk."""
 
     @property
     def start(self) -> float:

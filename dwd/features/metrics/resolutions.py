@@ -1,7 +1,7 @@
-"""The resolutions of the history, and how a finer one becomes a coarser one.
+"""Defines the resolutions of the metrics history, and downsamples finer ones into coarser ones.
 
-Each is cut into stretches of time. Once a coarser stretch has passed, its chunks are made from the finer ones.
-So nothing coarse is held in memory, and a crash loses none of it.
+Each resolution is divided into fixed time ranges, called stretches. When a coarse stretch ends, its chunks are built
+from the finer chunks. Coarse data is therefore never held in memory or lost in a crash.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ from dwd.features.metrics.columns import (
 
 @frozen
 class Resolution:
-    """Times are in seconds. `share` is the part of the file that the resolution may keep when room is short."""
+    """One resolution. `step` is the slot length, `stretch` the chunk length and `kept` the retention, in seconds.
+
+    `share` is the fraction of the file that it may use when space is short.
+    """
 
     step: int
     stretch: int
@@ -62,7 +65,7 @@ def resolution_for(step_seconds: float) -> Resolution:
 
 
 def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> Chunk:
-    """Makes the chunk of a stretch from the finer chunks in it. Gains are added; gauges keep min, mean and max."""
+    """Makes the chunk of a stretch from the finer chunks in it. Increases are summed; gauges keep min, mean and max."""
     coarse = Chunk(start=start, step=resolution.step, slots=resolution.stretch // resolution.step)
     for chunk in chunks:
         slices = _map_slots(chunk, coarse)

@@ -1,6 +1,6 @@
-"""The table `metrics`: one metric after the other, newest first.
+"""Implements the SQL table `metrics`. Rows come grouped by metric, newest first.
 
-Invariant: the step of a row depends on its age alone. So a filter chooses rows, and never changes them.
+Invariant: a row's interval length depends only on its age. A filter therefore selects rows but never changes them.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
                 waiting += _split_span(span)
                 continue
             yield _build_rows(instrument, list(queries), span, answer)
-            if waiting and not answer.results[0] and not in_gap:  # one look may spare asking for each older span
+            if waiting and not answer.results[0] and not in_gap:  # one query may rule out all older spans
                 older = _build_point_span(HOURS.kept, waiting[-1].end_unix_ms)
                 waiting = waiting if (await ask([first], older)).results[0] else []
             in_gap = not answer.results[0]
@@ -102,7 +102,7 @@ def _build_point_span(seconds: int, until_ms: int) -> Span:
 
 
 def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
-    """Yields the times of all rows from `since_ms` up to, but without, `until_ms`. The newest come first."""
+    """Yields time spans that cover all rows in [since_ms, until_ms), newest first."""
     now = now_ms // 1000
     border = (now - MINUTES_SECONDS) // HOURS.step * HOURS.step
     for step, oldest, newest in ((MINUTES.step, border + 1, now), (HOURS.step, now - HOURS.kept, border)):

@@ -39,7 +39,7 @@ _EVICTED = metrics.counter(
 
 
 class HistoryWorker:
-    """Takes a sample every ten seconds. A disk that fails is no error here: backing off would cost samples."""
+    """Samples the metrics every ten seconds. Disk failures are not raised, because backing off would lose samples."""
 
     name = "metrics.history"
 

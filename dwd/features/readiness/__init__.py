@@ -1,1 +1,1 @@
-"""Tells the readiness check of regions what the features have configured, and shows its findings in `dwctl doctor`."""
+"""Supplies the features' configuration to the failover readiness check, and shows its findings in `dwctl doctor`."""

@@ -1,4 +1,4 @@
-"""Lists what this region backs up without an operator."""
+"""Lists what this region backs up automatically."""
 
 from __future__ import annotations
 

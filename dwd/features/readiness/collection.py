@@ -1,4 +1,4 @@
-"""Takes this region's inventory. Every declared kind that has a handler and is not replicated is part of it."""
+"""Collects this region's configuration for comparison. It covers each non-replicated kind that has a handler."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ async def _digest_notifications(context: FeatureContext) -> dict[str, str]:
 
 
 async def _list_backup_scopes(context: FeatureContext) -> list[str]:
-    """Loads the code of backups only in a region that has a policy."""
+    """Lists the automatically backed-up scopes. The backup code is loaded only if a backup policy exists."""
     if not context.meta.view.has_records(POLICY_KIND):
         return []
     list_scopes = await lazy.load("dwd.features.readiness.backups:list_automatic_scopes")

@@ -1,4 +1,4 @@
-"""Knows the verbs of this release, and lints runbooks against them. It needs no node, so dwctl uses it too."""
+"""Lints runbooks against this release's jobs and API methods (verbs). It needs no node, so dwctl uses it too."""
 
 from __future__ import annotations
 

@@ -89,7 +89,7 @@ class LocalAdmin:
         call = self._build_call(actor, method, request)
         answer = as_document(await self._invoker.unary(call))
         if call.request.audit is Audit.STRICT and call.request.effect is Effect.READ and "metadata" in answer:
-            answer["metadata"] = {}  # every operator sees the record of a run, and no such look is audited
+            answer["metadata"] = {}  # every operator sees the record of a run, and those views are not audited
         return answer
 
     async def _ensure_fresh(self) -> None:
