@@ -63,7 +63,7 @@ class Enforcer:
             return None
         guard = switches.guard(request.bucket)
         waiting = None if request.door is Interface.S3 else self._check_session(request, guard, switches)
-        writes = request.effect is Effect.WRITE and request.who  # a stranger is refused whatever control says
+        writes = request.effect is Effect.WRITE and request.who  # anonymous callers are refused anyway
         if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
             waiting = self._learn_of_new_buckets()
         if waiting is not None:

@@ -64,7 +64,10 @@ def unmet(scope: Scope, stored: Stored) -> Iterator[Floor]:
 
 
 def require_compliant(_context: object, proposal: Proposal) -> None:
-    """Raises InvalidArgument for a switch, and PermissionDenied where the change goes below a floor."""
+    """Validates a settings change against the enabled frameworks.
+
+    Raises InvalidArgument if it enables or disables a framework, and PermissionDenied if it breaks a required bound.
+    """
     if any(map(is_switch, proposal.edits)):
         raise InvalidArgument(
             "settings.switch",

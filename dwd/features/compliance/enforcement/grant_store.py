@@ -60,7 +60,7 @@ class GrantStore:
         return self.holders.known(credential).get(credential) or self.canary_holders.get(credential)
 
     def require_person(self, request: Request, framework: Framework) -> Holder:
-        """Raises PermissionDenied for a shared key."""
+        """Returns the person behind the request. Raises PermissionDenied for a key that is not assigned to anyone."""
         if holder := self.person(request.who, request.credential):
             return holder
         what = f"{request.credential} is not assigned to a person, so it counts as shared"

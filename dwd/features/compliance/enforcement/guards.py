@@ -12,7 +12,7 @@ _last: list[tuple[Topology | None, Switches]] = [(None, Switches({}))]
 
 
 def switches_of(view: ControlView) -> Switches:
-    """Returns the same object until the topology changes. A node without a copy of control has nothing enabled."""
+    """Returns the enabled frameworks, cached until the topology changes. Without control state, none is enabled."""
     topology = view.topology_or_none()
     if topology is not _last[0][0]:
         _last[0] = topology, Switches({row.name: row.value for row in topology.settings} if topology else {})

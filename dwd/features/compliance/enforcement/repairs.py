@@ -1,4 +1,4 @@
-"""Notes repairs of the settings from the start of a node on, so before `SettingsWatch` is loaded."""
+"""Records repairs of the settings from node startup on, even before `SettingsWatch` is loaded."""
 
 from __future__ import annotations
 

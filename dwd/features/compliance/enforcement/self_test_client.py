@@ -119,7 +119,7 @@ class SelfTestClient:
         if persona.value >= Persona.PERSON.value:
             self._access.canary_holders[key.id] = Holder(person=NAME)
         try:
-            with self._granted(bucket if persona.value >= Persona.GRANTED.value else ""):
+            with self._grant_temporarily(bucket if persona.value >= Persona.GRANTED.value else ""):
                 yield Keys(access_key=key.id, secret_key=key.secret)
         finally:
             del self.keys[key.id]
@@ -143,7 +143,7 @@ class SelfTestClient:
         elif presigned:
             url = signer.presign(request, place, keys, unix_seconds=now, lasts_seconds=60)
             signed = replace(signed, url=url, headers={})
-        with self._watching(mark) as (seen, admitted):
+        with self._trace_request(mark) as (seen, admitted):
             try:
                 async with (
                     aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=ATTEMPT_SECONDS)) as session,
@@ -173,7 +173,7 @@ class SelfTestClient:
         """Calls the admin API as an operator with the given idle time and a grant for the bucket in `fields`."""
         self._sessions.canaries[_OPERATOR] = self._clock.unix_ms() - idle_ms
         try:
-            with self._granted(str(fields.get("bucket", ""))):
+            with self._grant_temporarily(str(fields.get("bucket", ""))):
                 await self._admin(method, fields, carry_out)
         except DwError as error:
             return Answer(code=error.code, admitted=False)
@@ -182,7 +182,7 @@ class SelfTestClient:
         return Answer(code="", admitted=True)
 
     @contextmanager
-    def _granted(self, bucket: str) -> Iterator[None]:
+    def _grant_temporarily(self, bucket: str) -> Iterator[None]:
         self._access.canary_grant = Grant(
             id="canary",
             bucket=bucket,
@@ -197,7 +197,7 @@ class SelfTestClient:
             self._access.canary_grant = None
 
     @contextmanager
-    def _watching(self, mark: str) -> Iterator[tuple[list[Request], list[Request]]]:
+    def _trace_request(self, mark: str) -> Iterator[tuple[list[Request], list[Request]]]:
         """Yields the marked request as the first screen sees it, and as the last check does."""
         middleware = self._middleware
         seen: list[Request] = []

@@ -48,7 +48,7 @@ class Sessions:
         self._records = Records(KIND, Use, meta=meta, clock=clock)
         self._unsaved: dict[str, int] = {}
         self.canaries: dict[str, int] = {}
-        """When the subject of a running self-test was last used. Control is never told."""
+        """When the subject of a running self-test was last active. This is never saved to the control group."""
 
     @property
     def limit_ms(self) -> int:
