@@ -44,7 +44,7 @@ class InFlight(Generic[Q, A]):
             answer.add_done_callback(self._on_request_done)
 
     async def wait(self, seconds: float, *, for_all: bool) -> None:
-        """Wait at most `seconds` for a request to end. With `for_all`, wait until all have ended or one has failed."""
+        """Waits at most `seconds` for a request to end. With `for_all`, waits until all end or one fails."""
         self._for_all = for_all
         if not self._should_wake():
             loop = asyncio.get_running_loop()

@@ -2,7 +2,7 @@
 
 ISA-L comes with pyeclib, whose own calls copy every byte twice, page in fresh memory and hold the interpreter lock
 (4 MiB as 4+2: 4.2 ms). Called directly the same routines take under 1 ms, read the caller's buffer, and release the
-lock. Where the library is not found, pyeclib itself computes the same bytes (`PyeclibMath`); a test holds both equal.
+lock. Where the library is not found, pyeclib itself computes the same bytes (`PyeclibMath`); a test compares the two.
 
 The code: systematic Cauchy Reed-Solomon over GF(2^8), generator of `gf_gen_cauchy1_matrix` (MDS for every K, M).
 Source: ISA-L erasure_code.h; Bloemer et al. 1995.

@@ -1,6 +1,6 @@
 """Tracks each device's latency and failures, to decide when to hedge and which devices to avoid.
 
-Latencies are kept per device as a short ring of recent ones and a smoothed value. A device is *slow* when it takes
+Each device has a ring buffer of recent latencies and a moving average. A device is *slow* when it takes
 several times as long as the others do: reads then take other fragments from the start, and one small probe a second
 detects its recovery. A device that fails is left to its circuit breaker (`dwd.blocks.core.breaker`).
 
@@ -138,7 +138,7 @@ class Latencies:
         if write:
             record.writes.add(latency)
         else:
-            self._learn(record, latency)
+            self._record_read_latency(record, latency)
 
     def failed(self, device: DeviceId) -> None:
         record = self._get_record(device)
@@ -159,7 +159,7 @@ class Latencies:
         record.inflight -= 1
         record.breaker.abandoned(now)
         if now - began > max(record.seconds, READ_HEDGE_SECONDS_MIN):
-            self._learn(record, now - began)
+            self._record_read_latency(record, now - began)
 
     def usable(self, device: DeviceId, *, came_back_ms: int = 0) -> bool:
         """Returns False while the device's circuit breaker is open.
@@ -232,7 +232,7 @@ class Latencies:
 
         return unregister
 
-    def _learn(self, record: _Record, took: float) -> None:
+    def _record_read_latency(self, record: _Record, took: float) -> None:
         record.reads.add(took)
         record.seconds = took if not record.seconds else record.seconds + SMOOTHING * (took - record.seconds)
 

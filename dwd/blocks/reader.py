@@ -87,7 +87,7 @@ class BlockReader:
         self.reports, self.tasks, self.clock = reports, tasks, clock
         self._balancer = balancer
         self.purpose = purpose
-        """Devices pace the reads of repair."""
+        """The purpose sent with each request. Devices throttle repair reads."""
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
@@ -257,7 +257,7 @@ class _BlockRead:
         return slow
 
     async def _step(self, deadline: float) -> None:
-        """Waits for an answer or for something to become slow, and acts on it."""
+        """Waits until a request completes or becomes slow, then requests more fragments if needed."""
         if not self._active.requests:
             raise self._unreadable_error()
         now = self.reader.clock.monotonic()

@@ -172,7 +172,7 @@ class ErasureBlockStore:
                 return stored
             telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
-        raise self._refusal(wanted, goal, refusers)
+        raise self._build_write_error(wanted, goal, refusers)
 
     def _plan_attempts(
         self, wanted: Profile, refusers: Mapping[DeviceId, WriteFault], *, fall_back: bool, exactly: bool
@@ -205,7 +205,7 @@ class ErasureBlockStore:
             if not shortfall(scheme, self._find_domains(healthy)):
                 yield scheme, WriteRules(willing=healthy)
 
-    def _refusal(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
+    def _build_write_error(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
         """Builds the error for a failed write, listing the devices that cannot accept it and why."""
         views, faults = self._topology.devices(), {}
         for device in self._topology.layout().devices:
@@ -244,7 +244,7 @@ class ErasureBlockStore:
         return scheme_for(profile, length, small_block_bytes=self._options.small_block_bytes)
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Implements `BlockStore.wanted`."""
+        """Implements `BlockStore.wanted`: marks each row with the scheme that the policy requires, if it differs."""
         rows = []
         for stored in blocks:
             scheme = self.scheme(self.choice(policy).profile, stored.length).scheme
@@ -252,7 +252,7 @@ class ErasureBlockStore:
         return tuple(rows)
 
     def effective(self, policy: Policy, length: int) -> tuple[Profile, str]:
-        """Returns the scheme to use now, and the row's `wanted`, which is empty unless that is a fallback."""
+        """Returns the scheme to write now, and the desired scheme's name if the first is only a fallback."""
         wanted = self.scheme(self.choice(policy).profile, length)
         fallback = in_place_of(wanted, self.domains(), allow_fallback=policy.allow_fallback)
         return (wanted, "") if fallback is None else (fallback, wanted.scheme)
@@ -265,8 +265,10 @@ class ErasureBlockStore:
         )
 
     def better(self, row: StoredBlock, bucket: str) -> Profile | None:
-        """Returns a scheme to re-encode the block to. That is its intended one if there are enough devices now, or an
-        equally durable one with fewer fragments if the layout has fewer devices than the block has fragments.
+        """Returns the scheme to re-encode the block to, or None.
+
+        It is the block's desired scheme if enough devices are now available. If the layout has fewer devices than the
+        block has fragments, it is an equally durable scheme with fewer fragments.
         """
         wanted, present = parse_scheme(row.wanted or row.profile), parse_scheme(row.profile)
         goal = self._topology.goal(bucket)

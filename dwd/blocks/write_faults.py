@@ -1,6 +1,6 @@
 """Remembers the devices that recently failed a write.
 
-If a scheme needs every device, a write that meets a full or silent one restarts with a scheme of fewer fragments.
+If a scheme needs every device, a write that finds one full or unresponsive restarts with a scheme of fewer fragments.
 The fault is remembered briefly, so that not every write pays for discovering it.
 """
 
@@ -31,7 +31,7 @@ class _FaultRecord:
     fault: WriteFault
     until: float
     changed_ms: int
-    """When the device or its node last went up or down. A later return clears the fault."""
+    """When the device or its node last went up or down. The fault is cleared if this changes."""
 
 
 class WriteFaults:

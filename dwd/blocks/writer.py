@@ -134,7 +134,7 @@ class BlockWriter:
         return view is not None and view.health is DeviceHealth.UP and view.writable
 
     def why_not(self, device: DeviceId) -> str:
-        """Returns why the device accepts no fragment, as the end of a sentence. It is empty if it accepts them."""
+        """Returns why the device rejects writes, as a phrase like "is down", or "" if it accepts them."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
             return "is down" if view is not None and view.health is DeviceHealth.DOWN else "is lost"
@@ -183,7 +183,7 @@ class _BlockWrite:
     async def run(self, deadline: float) -> StoredBlock:
         self._intended = self.layout.places(self.encoded.block, self.encoded.profile.fragments)
         try:
-            self._choose()
+            self._assign_devices()
             for index, device in enumerate(self._places):
                 if device is not None:
                     self._send(index, device, deadline)
@@ -198,7 +198,7 @@ class _BlockWrite:
     def _is_done(self) -> bool:
         return all(device is None or index in self._stored for index, device in enumerate(self._places))
 
-    def _choose(self) -> None:
+    def _assign_devices(self) -> None:
         """Assigns each fragment to its own device if possible, or else to one that has no other fragment."""
         willing = self.terms.willing
         self._places = [device if device is not None and willing(device) else None for device in apart(self._intended)]

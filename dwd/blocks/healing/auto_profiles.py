@@ -29,7 +29,7 @@ CONVERSION_VERSION = 20
 
 @frozen
 class Conversion:
-    """The scheme that a block should have. If the block has it already, only its row's `wanted` is to be cleared."""
+    """The scheme that a block should have. If the block already has it, only the row's `wanted` field is cleared."""
 
     scheme: Profile
     is_required: bool = True
@@ -50,7 +50,7 @@ class AutoProfiles:
 
     @property
     def revision(self) -> int:
-        """A number that changes whenever an answer may have changed."""
+        """A number that changes whenever the results of this class's methods may have changed."""
         return self._view.revision((Part.TOPOLOGY, Part.BUCKETS)) + self._get_version()
 
     def find_stronger_profile(self, bucket: str, stored: Profile) -> Profile | None:

@@ -1,6 +1,6 @@
 """Compacts bundles, the blocks that small objects share, when less than half of their data is live.
 
-An object that changed its storage class gets its own block. A daily pass also rewrites bundles that are one-eighth
+An object that changed its storage class gets its own block. A daily pass also rewrites bundles that are 1/8 or more
 dead, which copies at most 7 bytes to free one.
 
 The new block is durable before it is committed, and the shard rejects it if a member was deleted meanwhile. The old
@@ -104,7 +104,7 @@ class BundleWorker:
             await self._rewrite(group, bundle)
 
     async def _advance_daily_pass(self, groups: Sequence[GroupId]) -> bool:
-        """Takes one step in the first shard whose pass is due. Returns whether there was one."""
+        """Advances the first shard whose daily pass is due. Returns whether any pass advanced."""
         for group in groups:
             name = f"bundles-{group}"
             if self._passes is None or (current := await self._passes.resume(name)) is None:

@@ -1,6 +1,6 @@
 """Re-encodes blocks when their objects move to another storage class.
 
-The shard remembers which are due (dwd.meta.core.shard.classes). They stay readable, and concurrent reads, deletes and
+The shard lists these blocks (dwd.meta.core.shard.classes). They stay readable, and concurrent reads, deletes and
 repairs are unaffected (dwd.blocks.healing.reencode). If a class has a remote tier, its blocks go there.
 """
 
@@ -45,7 +45,7 @@ class _PageResult:
     """The blocks that are already stored as their class requires, by class."""
     has_reencoded: bool = False
     away: DwError | None = None
-    """A remote tier is unavailable. The other blocks do not wait for it."""
+    """The error from an unavailable remote tier. It does not stop the other blocks."""
     failure: DwError | None = None
 
 
@@ -86,8 +86,10 @@ class ClassWorker:
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _process_page(self, group: GroupId) -> bool:
-        """Handles the next due blocks and returns whether to run again soon. Unreadable blocks stay due. Re-encoded
-        ones are settled in the next run, which checks their class again.
+        """Converts the next page of pending blocks, and returns whether to run again soon.
+
+        Unreadable blocks stay pending. Re-encoded blocks are marked as done in the next run, which checks their class
+        again.
         """
         position, after = self._catalogue.position(group), self._after.get(group, FROM_THE_START)
         query = DueBlocks(after=after, limit=max(PAGE, 2 * self._small.size))
@@ -110,7 +112,7 @@ class ClassWorker:
         return page.more or result.has_reencoded
 
     async def _handle_all(self, group: GroupId, blocks: Sequence[OwnedBlock]) -> _PageResult:
-        """Tries every block that the cursor passes, so that a block that always fails starves no other."""
+        """Tries every block that the cursor passes, so that a block that always fails cannot starve the others."""
         result, small, large = _PageResult(), list[OwnedBlock](), list[OwnedBlock]()
         handle = partial(self._handle, group, result)
         await self._meta.freshness.ensure()

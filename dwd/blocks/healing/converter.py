@@ -1,4 +1,4 @@
-"""Re-encodes the blocks of `auto` buckets for repair, at the pace that the devices allow repair.
+"""Re-encodes the blocks of buckets with the `auto` profile, within each device's repair rate limit.
 
 Invariant: the row changes only after every new fragment is on its assigned device and has been read back. There are no
 substitutes, so a conversion during an outage cannot leave a block less protected.
@@ -41,7 +41,7 @@ FREE_SHARE_MIN = 0.1
 
 
 class Converter:
-    """Converts a few blocks at a time. Urgent repairs do not wait for the others."""
+    """Converts a few blocks at a time. Urgent repairs have their own concurrency limit."""
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class Converter:
         return conversion if conversion is not None and conversion.is_possible else None
 
     async def _clear_wanted(self, group: GroupId, row: StoredBlock, deadline: float) -> RepairResult:
-        """Stops the row from waiting for a profile that the cluster has become too small for."""
+        """Clears the row's desired profile, because the cluster has become too small for it."""
         try:
             await self._catalogue.update_block(group, row, replace(row, wanted=""), deadline=deadline)
         except (Conflict, NotFound):

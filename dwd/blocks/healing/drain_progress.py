@@ -55,10 +55,10 @@ class Remaining:
 async def remaining_on(
     meta: Shards, topology: Topology, devices: Collection[DeviceId], *, deadline: float
 ) -> Remaining:
-    """Counts the live blocks that the rows of all shards place on `devices`. Every count is a linearizable read; a
-    block that moves between two of them is counted at its old place or not at all.
+    """Counts the live blocks on `devices`, according to the rows of all shards.
 
-    Raises Unavailable, DeadlineExceeded (then nothing is known).
+    Each count is a linearizable read. A block that moves between two reads is counted at its old location or not at
+    all. Raises Unavailable or DeadlineExceeded if the count cannot be determined.
     """
     wanted = frozenset(devices)
     shards = {group: await meta.counts(group, deadline=deadline) for group in meta.shards()}

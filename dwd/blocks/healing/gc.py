@@ -1,6 +1,6 @@
 """Garbage-collects the fragments of unreferenced blocks and of failed writes.
 
-The same rows delete blocks in remote tiers. A row stays until the tier confirms that the block is gone.
+Blocks in remote tiers are collected too. Their row stays until the tier confirms that the block is gone.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ class GcWorker:
         self._deletes = IsolatedSteps[DeviceId](tasks)
         self._failing_until: dict[DeviceId, float] = {}
         self._passes: dict[GroupId, tuple[Stamp, Stamp]] = {}
-        """The cutoffs of each group's previous and current pass, which cover the blocks released before them."""
+        """The cutoffs of each group's previous and current pass. A pass covers blocks released before its cutoff."""
         rate = self._options.blocks_per_second
         self._rows = TokenBucket(clock, rate=rate, burst=max(rate, self._options.page))
         self._idle_seconds = self._options.idle_seconds
@@ -207,7 +207,10 @@ class GcWorker:
         answered: set[DeviceId] = set()
 
         async def delete(device: DeviceId) -> None:
-            """A late response still counts, because `_waiting` shares its sets with `pending_devices`."""
+            """Deletes one device's fragments.
+
+            A late response still counts, because `_waiting` shares its sets with `pending_devices`.
+            """
             if not await self._delete(device, work[device]):
                 self._failing_until[device] = self._clock.monotonic() + IDLE_SECONDS_MAX
                 return
@@ -247,8 +250,8 @@ class GcWorker:
 class LeftoverWorker:
     """Deletes the fragments that this node's failed and hedged writes left on devices.
 
-    Each is deleted twice, LATE_PUT_SECONDS apart. A delete travels on another stream than the put that was given up,
-    and can overtake it. Best effort: what is still left is found by the orphan sweep.
+    Each fragment is deleted twice, LATE_PUT_SECONDS apart, because a delete uses a different stream and can overtake
+    the abandoned put. This is best effort: the orphan sweep removes whatever remains.
     """
 
     name = "blocks.leftovers"

@@ -121,7 +121,7 @@ class HealQueue:
         return not (self._items or self._working or self.parked)
 
     def exposed_wait(self) -> bool:
-        """Returns whether exposed blocks are queued, in which case `take` returns no others."""
+        """Returns whether any queued block is one failure from unreadable. If so, `take` returns only such blocks."""
         return any(rank[0] == Urgency.EXPOSED for rank in self._subqueues)
 
     def take(self, busy: Container[DeviceId | None] = ()) -> list[Item]:

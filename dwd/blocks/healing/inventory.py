@@ -1,7 +1,7 @@
 """Tracks the schemes that each bucket uses in the shards this node leads. It reads counters, never block rows.
 
-The counters do not know storage classes. So they only name *candidates* for conversion, and the walker's pass over the
-rows exempts those whose class asks for no more.
+The counters ignore storage classes, so they only identify candidates for conversion. The walker's row scan then exempts
+the candidates whose storage class needs no stronger scheme.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from dwd.meta.core.shard.queries import Holding
 from dwd.runtime.passes import Passes
 
 REST_SECONDS_PER_COUNTER = 0.005
-"""A shard with very many buckets is read less often."""
+"""The pause between reads, per counter, so that a shard with many buckets is read less often."""
 
 Candidate = tuple[str, str, str]
 """A bucket, a scheme that it stores, and the stronger scheme that `auto` chooses."""
@@ -64,7 +64,7 @@ class Inventory:
         self._readings: dict[GroupId, _Reading] = {}
 
     def keep(self, groups: Collection[GroupId]) -> None:
-        """Forgets all other shards."""
+        """Drops the state of all shards except `groups`."""
         self._readings = {group: reading for group, reading in self._readings.items() if group in groups}
         self._exempt = {group: exempt for group, exempt in self._exempt.items() if group in groups}
 
@@ -93,7 +93,7 @@ class Inventory:
             await self._passes.add_note(name, _Exemptions(candidates=tuple(sorted(candidates))))
 
     def get(self, group: GroupId) -> ShardInventory:
-        """Compares the last counters with the current layout and policies."""
+        """Returns the shard's inventory, computed from its last counters and the current layout and policies."""
         reading = self._readings.get(group)
         if reading is None:
             return ShardInventory()

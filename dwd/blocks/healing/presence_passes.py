@@ -1,4 +1,7 @@
-"""Schedules the presence passes (`dwd.blocks.healing.presence`) of large shards, so that they outlast a restart."""
+"""Schedules the scans of large shards for missing fragments, and saves their progress across restarts.
+
+See `dwd.blocks.healing.presence`.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ class PresencePasses:
         self._rest_until: dict[GroupId, float] = {}
 
     def keep(self, groups: Collection[GroupId]) -> None:
-        """Drops the in-memory state of all other shards. Their saved progress remains."""
+        """Drops the in-memory state of all shards except `groups`. Saved progress is kept."""
         self._rest_until = {group: until for group, until in self._rest_until.items() if group in groups}
 
     async def resume(self, walk: Walk) -> Walk | None:

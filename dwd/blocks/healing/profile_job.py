@@ -106,7 +106,7 @@ class ProfileKind:
         self._bytes = TokenBucket(clock, rate=bytes_per_second, burst=max(bytes_per_second, BLOCK_BYTES))
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
-        row = await self._bucket(arguments.get("bucket", ""))
+        row = await self._read_active_bucket(arguments.get("bucket", ""))
         layout, topology = self._topology.layout(), self._meta.view.topology()
         present = policy_of(row, topology)
         policy, convert = requested_policy(present, arguments)
@@ -168,7 +168,7 @@ class ProfileKind:
         """Does nothing: the new policy stays, all blocks remain readable, and the job can be started again."""
 
     async def _set_policy(self, job: RunningJob) -> None:
-        row = await self._bucket(job.arguments["bucket"])
+        row = await self._read_active_bucket(job.arguments["bucket"])
         policy, convert = requested_policy(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
             await convert_option.turn_off(self._meta, job)
@@ -187,14 +187,14 @@ class ProfileKind:
 
     async def _notify_shards(self, job: RunningJob) -> None:
         _ = await self._require_policy(job)
-        row = await self._bucket(job.arguments["bucket"])
+        row = await self._read_active_bucket(job.arguments["bucket"])
         for group in self._meta.holders(row.name):
             await job.shard(group, UnsealBucket(bucket=row.name, bucket_epoch=row.epoch))
         job.conclude(f"new writes to bucket {row.name} use {_format_policy(row.policy)}")
 
     async def _require_policy(self, job: RunningJob) -> Policy:
         """Returns the bucket's policy. Raises Conflict if it is no longer the one this job set, or NotFound."""
-        row = await self._bucket(job.arguments["bucket"])
+        row = await self._read_active_bucket(job.arguments["bucket"])
         if requested_policy(row.policy, job.arguments)[0] != row.policy:
             raise Conflict("bucket.policy_changed", f"the policy of bucket {row.name} was changed concurrently")
         return policy_of(row, self._meta.view.topology())
@@ -301,7 +301,7 @@ class ProfileKind:
         scheme, wanted = target_profile(self._store, owned, policy, self._meta.view.topology())
         return (owned.stored.profile, owned.stored.wanted) == (scheme.scheme, wanted)
 
-    async def _bucket(self, name: str) -> BucketRow:
+    async def _read_active_bucket(self, name: str) -> BucketRow:
         """Reads the bucket from the control group. Raises NotFound, or Conflict while it is being deleted."""
         row = (await self._meta.read(GetBucket(name=name), deadline=self._new_deadline())).bucket
         if row is None:

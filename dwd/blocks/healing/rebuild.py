@@ -88,7 +88,7 @@ class Rebuilder:
         return self._readers[Purpose.REPAIR].answers(device)
 
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
-        """Rebuilds those blocks of the order that can start promptly.
+        """Rebuilds the requested blocks, skipping those that cannot start promptly.
 
         Raises InvalidArgument, or Conflict blocks.order_too_new if this node does not know the layout or a device yet.
         """
@@ -263,7 +263,7 @@ def _owner(block: BlockOrder) -> Owner:
 
 
 def _slice_column(views: Sequence[memoryview], start: int, size: int) -> Buffer:
-    """Return `size` bytes of a block from `start`, padded with zeros. Nothing is copied where one view has them all."""
+    """Returns `size` bytes of a block from `start`, padded with zeros. Avoids a copy if one view covers the range."""
     parts = []
     for view in views:
         if start < len(view) and start + size > 0:

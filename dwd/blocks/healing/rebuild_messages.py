@@ -42,7 +42,7 @@ class RebuiltBlock:
 
     read: tuple[FragmentAt, ...] = ()
     written: tuple[FragmentAt, ...] = ()
-    """These are durable and were read back, unless there is a `failure`."""
+    """The fragments that are durable and were read back, unless `failure` is set."""
     unread: tuple[int, ...] = ()
     read_bytes: int = 0
     decoded: bool = False

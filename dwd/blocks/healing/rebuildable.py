@@ -62,7 +62,7 @@ class RebuildChecker:
 
 @frozen
 class RebuildCheck:
-    """One check of the `absent` devices. Only fragments on `usable` devices count as sources."""
+    """Checks whether the data on the `absent` devices can be rebuilt from the `usable` devices alone."""
 
     shards: Shards
     topology: Topology

@@ -83,7 +83,7 @@ class Reencoder:
         async with budget.holding(size, deadline=deadline, line=Reencoder, lend_after=lend_after):
             views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
             if is_recall and deadline < budget.soon(CALL_SECONDS):
-                # A slow link used up the time. It may start again only if the block has not been collected meanwhile.
+                # A slow link used up the time. The deadline may be renewed only if the block has not been collected.
                 deadline = budget.soon(BLOCK_COPY_SECONDS_MAX)
                 _ = await self._store.read(old, owner=owner, offset=0, length=1, deadline=deadline)
             stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)
@@ -91,7 +91,10 @@ class Reencoder:
         return await self.swap(old, stored, commit, wanted=wanted)
 
     async def swap(self, old: StoredBlock, stored: StoredBlock, commit: Commit, *, wanted: str = "") -> ReencodeResult:
-        """Replaces `old` with a new block, which is discarded if that certainly failed. Raises as `reencode`."""
+        """Replaces `old` with the new block, and discards the new block if the commit certainly failed.
+
+        Raises the same errors as `reencode`.
+        """
         if (stored.length, stored.crc32c) != (old.length, old.crc32c):
             self._store.discard((stored,))
             raise Corrupt("blocks.block_checksum", f"block {old.block.hex()} changed during re-encoding")

@@ -1,6 +1,6 @@
 """Restores the redundancy of blocks and moves them to the newest layout, with one procedure for both.
 
-The shard's leader plans where each fragment goes, and orders it from the node that is to hold it
+The shard's leader plans where each fragment goes, and asks the node that will store it to rebuild it
 (`dwd.blocks.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
 compare-and-swap, and only then are the old copies deleted. Each step runs once for a whole batch.
 
@@ -105,7 +105,7 @@ class _Work:
         return self.owned.stored
 
     def take(self, order: BlockOrder, report: RebuiltBlock) -> None:
-        """Adds a report without a failure to the block's result."""
+        """Adds a successful rebuild report to the block's result."""
         result = self.account
         result.decoded |= report.decoded
         result.read.update((fragment.index, fragment.device) for fragment in report.read)

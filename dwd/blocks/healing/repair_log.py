@@ -69,7 +69,7 @@ Fragment = tuple[int, DeviceId]
 
 @frozen
 class Entry:
-    """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts failures, including this."""
+    """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts the failures so far."""
 
     at_ms: int
     block: BlockId

@@ -34,7 +34,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
-"""With this many batches running, only idle targets get another. So concurrency grows with the device count."""
+"""With this many batches running, only idle devices get a new batch, so concurrency grows with the device count."""
 TARGETS_MAX = 256
 TARGET_BATCHES_MAX = 3
 """Pipelines a target's work: one batch is rebuilt while another is verified and a third is committed."""

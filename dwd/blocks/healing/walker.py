@@ -1,4 +1,4 @@
-"""Schedules the passes over the block rows of the shards led here. They find all repair work, and count the blocks.
+"""Schedules the scans of block rows in the shards that this node leads. The scans find repairs and count blocks.
 
     pass       reads                                     runs
     count      the rows marked for repair; all rows      when the cluster changes, and after a rest when rows change
@@ -43,7 +43,7 @@ SMALL_SHARD_ROWS = 2 * PAGE
 REFRESH_SECONDS = 60.0
 """The longest pause before a recount, once the work found by the last count is done."""
 QUEUE_LOW = QUEUE_MAX // 4
-"""A refill waits while this many blocks of its urgency or a higher one are queued."""
+"""Refilling the queue pauses while it has this many blocks of the same or a higher urgency."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,10 +63,10 @@ class _Shard:
 
 @frozen
 class Survival:
-    """The failures that one bucket's blocks in one shard survive.
+    """The number of failures that one bucket's blocks in one shard tolerate.
 
-    With `rows_tell`, all their devices are up, so the shard's counters are exact. Otherwise `counts` maps tolerated
-    device failures to blocks, as of `age_seconds` ago. It is None until they have been counted.
+    `rows_tell` means that all their devices are up, so the shard's counters are exact. Otherwise `counts` maps
+    tolerated device failures to block counts, as of `age_seconds` ago. It is None until the blocks have been counted.
     """
 
     group: GroupId
@@ -111,7 +111,7 @@ class Walker:
         return HealthCounts(degraded=total.degraded, at_risk=total.at_risk)
 
     def counting(self) -> WalkCounts:
-        """Sums the last counts. Single copies that await their conversion are at risk too."""
+        """Sums the latest counts of all shards led here. Single-copy blocks awaiting conversion count as at risk."""
         walks = self._list_counted()
         total = summed(walk.counting for walk in walks)
         for walk in walks:
@@ -248,7 +248,10 @@ class Walker:
         return self._clock.monotonic() < shard.counted_at + rest
 
     async def _needs_full_pass(self, shard: _Shard, world: ClusterState) -> bool:
-        """Returns whether rows without a mark may need work. Devices that left the layout matter only to older rows."""
+        """Returns whether rows that are not marked for repair may need work.
+
+        Devices that left the layout affect only the rows of older layouts.
+        """
         if world.down and any(placed.device in world.down for placed in self._topology.layout().devices):
             return True
         if self._get_inventory(shard.group).underprotected:

@@ -64,7 +64,7 @@ class BlockList:
 
     @property
     def reserved_bytes(self) -> int:
-        """The size of the loaded pages, and an estimate for the others."""
+        """The size of the loaded pages, plus an estimate for the pages not yet loaded."""
         position = self._pages[-1].end if self._pages else self.start
         return self.size_bytes + ESTIMATED_ROW_BYTES * math.ceil(max(0, self.end - position) / BLOCK_BYTES)
 
@@ -73,12 +73,14 @@ class BlockList:
         return bool(self._pages) and self._pages[-1].end >= self.end
 
     def is_in_merge(self) -> bool:
-        """Returns whether its shard is being merged, which removes the lists of deleted objects despite pins."""
+        """Returns whether the list's shard is being merged. A merge removes deleted objects' lists despite pins."""
         reshardings = self._meta.view.topology().shard_map.reshardings
         return any(len(change.parents) > 1 and any(map(self.is_in, change.parents)) for change in reshardings)
 
     def is_in(self, shard: GroupId) -> bool:
-        """Returns whether the shard may have the list. This node may not know yet of a shard that a split has made."""
+        """Returns whether the shard may hold this list. An unknown shard may, since a recent split could have created
+        it.
+        """
         owner = self._meta.view.group_of(self._query.bucket, self._query.key)
         return shard == owner or shard not in self._meta.shards()
 

@@ -1,4 +1,4 @@
-"""Asks all nodes about their pins, and decides how long to wait for one that does not respond."""
+"""Asks all nodes which blocks they have pinned, and decides how long to wait for an unresponsive node."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class _Contact:
 
 
 class ClusterPins:
-    """`nodes` returns the members of the cluster, each with whether it may still have downloads."""
+    """Collects the pins of all nodes. `nodes` maps each cluster member to whether it may still have downloads."""
 
     def __init__(
         self,

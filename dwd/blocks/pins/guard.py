@@ -31,7 +31,7 @@ class PinGuard:
         self._full_devices: set[DeviceId] = set()
         self._space_due = clock.monotonic()
         self._drain_waits: dict[GroupId, tuple[float, float]] = {}
-        """When each shard first and last had to wait."""
+        """When each shard first and last had to postpone removing block lists."""
 
     async def find_kept(
         self, rows: Sequence[GcRow], devices_of: Callable[[StoredBlock], Iterable[DeviceId]]

@@ -1,4 +1,4 @@
-"""The query that a node answers about its running reads. Gateway workers answer the same query to their daemon."""
+"""The query and response about the blocks that running reads have pinned. Nodes and gateway workers both answer it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ASK_SECONDS = 5.0
 @frozen
 class PinQuery:
     blocks: tuple[BlockId, ...] = ()
-    """Asks which of these are pinned."""
+    """The blocks to check for pins."""
     disposed_buckets: tuple[str, ...] = ()
     """Reads of these buckets first give up their pins on `blocks`."""
     draining_shards: tuple[GroupId, ...] = ()

@@ -1,6 +1,6 @@
 """The pins of one process: the blocks that its running reads need.
 
-A pin is only an entry in memory. All other work is done when a shard's leader has garbage and asks.
+A pin is only an entry in memory. All other work is done when a shard's leader has garbage and queries the pins.
 
 Hazard: a read must add its pin within the collector's delay after it has read the object's row.
 """
@@ -27,7 +27,7 @@ from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.tasks import Tasks
 
 LIST_BYTES_MAX = 256 * MIB
-"""The limit for all block lists of a process. A read that needs a further one is refused before it begins."""
+"""The memory limit for a process's block lists. At the limit, a read that needs a new list is refused upfront."""
 SHARE_SECONDS = 600.0
 """A new read does not share an older list, whose blocks may have been re-encoded long ago."""
 LOAD_WAIT_SECONDS = 1.0
@@ -79,12 +79,15 @@ class PinRegistry:
         self.active: set[Pin] = set()
         self.workers: set[AskPins] = set()
         self.ask_cluster: AskPins = self.answer
-        """Asks all nodes, once the daemon has set it."""
+        """Queries all nodes. Until the daemon sets it, it queries only this registry."""
         self._lists: dict[int, list[BlockList]] = {}
         self._loads: dict[BlockList, asyncio.Task[None]] = {}
 
     def open_list(self, query: GetBlocks, meta: MetaClient, clock: Clock, tasks: Tasks) -> BlockList:
-        """Returns a list that covers the query's range, and loads itself until `close_list`. Raises Busy."""
+        """Returns a block list that covers the query's range. It loads in the background until `close_list`.
+
+        Raises Busy.
+        """
         for blocks in self._lists.get(query.manifest, ()):
             covers = blocks.start <= query.offset and query.offset + query.length <= blocks.end
             if covers and clock.monotonic() - blocks.created < SHARE_SECONDS and blocks.key == query.key:

@@ -1,4 +1,4 @@
-"""Tells which prefixes of a layout's lists hold data."""
+"""Determines the stripe widths that a layout must be balanced for."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[
 
     Replicas of small blocks are ignored: they use few bytes, and balancing for them would move much more data.
 
-    `auto` chooses for `devices`, those of the next layout, if they are given.
+    If the next layout's `devices` are given, `auto` profiles are resolved for them.
     """
     if layout is None:
         return ()

@@ -19,8 +19,9 @@ from dwd.blocks.placement.settings import CLASS_PLACES
 
 
 def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
-    """Returns the local policy for a storage class in a bucket with that policy. Empty means the standard class. Blocks
-    of a class with a remote tier use the class's default until they are moved there.
+    """Returns the local policy for a storage class, given the bucket's policy. An empty class means STANDARD.
+
+    If the class has a remote tier, its blocks use the class's default policy until they are moved there.
     """
     if not storage_class:
         return bucket

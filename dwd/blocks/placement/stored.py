@@ -40,10 +40,11 @@ async def read_holdings(meta: MetaClient, group: GroupId, *, deadline: float) ->
 
 
 async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tuple[Load, ...]:
-    """Returns the stored bytes by the profile that the blocks have. Raises Unavailable, DeadlineExceeded.
+    """Returns the stored bytes for each profile in use. Raises Unavailable or DeadlineExceeded.
 
-    A bucket's bytes are divided by its block counts. Copies that may be small blocks count under the bucket's profile,
-    which survives no more than they do. So does a bucket without counts: it is empty, or its leader runs release 1.2.
+    A bucket's bytes are split in proportion to its block counts. Replicas that may be small blocks count under the
+    bucket's profile, which tolerates no more failures than they do. A bucket without counts also counts under its
+    profile: it is empty, or its leader runs release 1.2.
     """
     schemes: dict[str, Counter[str]] = {}
     for group in meta.shards():

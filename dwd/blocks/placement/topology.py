@@ -78,7 +78,7 @@ class Topology(Protocol):
 
 
 def goal_domains(topology: Topology, goal: Goal) -> dict[DeviceId, Hashable]:
-    """Returns the domain of the goal's kind for each device. Without a goal there are none."""
+    """Maps each device to its failure domain at the goal's level. The result is empty if there is no goal."""
     return {} if goal is Goal.NONE else domains_by_device(topology.devices().values(), goal)
 
 

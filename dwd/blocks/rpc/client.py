@@ -45,7 +45,7 @@ from dwd.runtime.tasks import Tasks
 INFLIGHT_BYTES_MAX = 64 * MIB
 """The limit on large client payloads in flight to or from one node. Further requests wait."""
 BACKGROUND_BYTES_MAX = 16 * MIB
-"""The same for background work."""
+"""The limit on large background payloads in flight to or from one node."""
 DEVICE_SHARE = 2
 """One device may use half of either budget, so that a hung device does not block the others on its node."""
 STREAM_LIMITS = ClientLimits(
@@ -144,7 +144,7 @@ class FragmentClient(ABC):
 
     @abstractmethod
     def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
-        """Returns an open stream, whose number is one of a `StreamSet`."""
+        """Returns an open stream. `number` is the `small` or `large` stream number of a `StreamSet`."""
 
     def _new_stream(self, connect: Callable[[], Opened[Buffer]], moved: Callable[[], bool] = bool) -> Stream:
         unanswered = partial(_translate_stream_error, moved)
@@ -163,7 +163,10 @@ class FragmentClient(ABC):
         answer_bytes: int = 0,
         traced: _Traced | None = None,
     ) -> Awaitable[T]:
-        """Returns a plain future unless the request has to wait for the memory budget. `bulk` is the payload size."""
+        """Sends a request whose payload has `bulk` bytes.
+
+        Returns a plain future unless the request has to wait for the memory budget.
+        """
         streams = FOR_CLIENTS if purpose is Purpose.CLIENT else IN_BACKGROUND
         rank = 1 if purpose is Purpose.REPAIR else 0
 
@@ -209,7 +212,7 @@ class FragmentClient(ABC):
 
 
 class RemoteFragments(FragmentClient):
-    """Uses bulk sockets or gRPC. The devices of a node share their streams, unless each has a process of its own."""
+    """Sends requests over bulk sockets or gRPC. A node's devices share streams, unless each has its own process."""
 
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
         super().__init__(clock)

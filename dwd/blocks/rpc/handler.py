@@ -84,7 +84,7 @@ class FragmentHandler:
             self._received_bytes -= size
 
     async def get(self, request: wire.Request) -> Pieces:
-        """Read a fragment. Raises DwError, struct.error."""
+        """Reads a fragment. Raises DwError or struct.error."""
         key, offset, length, purpose = wire.decode_get(request)
         began = self.clock.monotonic()
         fetched = await self.local.get(
@@ -93,7 +93,7 @@ class FragmentHandler:
         return self.fetched(request, fetched, began)
 
     def fetched(self, request: wire.Request, got: Fetched, began: float) -> Pieces:
-        """Returns the answer to a read that began at that monotonic time."""
+        """Encodes the response to a read that started at the monotonic time `began`."""
         return wire.get_response(got, self.clock.monotonic() - began if wire.is_traced(request) else None)
 
     async def _execute(self, request: wire.Request) -> Pieces:
@@ -190,8 +190,10 @@ class _Requests:
         stream.carry_out(call, partial(self._server.get, request))
 
     async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
-        """On a stream that only repair uses, waits for memory before reading more. An older node mixes repair with
-        other requests; then its repair requests are told to retry.
+        """Starts repair writes as the memory budget allows.
+
+        A repair-only stream is not read while it waits for memory. Older nodes mix repair and client requests on one
+        stream, so their repair requests get Busy instead of waiting.
         """
         for group in groups:
             size = sum(len(put.fragment.content) for put in group)

@@ -95,7 +95,7 @@ def get_request(
 
 
 def traced(get: list[Buffer]) -> list[Buffer]:
-    """Returns the GET that also asks how long the device took."""
+    """Adds a flag to an encoded GET that asks for the time spent on the device."""
     return [*get, b"\1"]
 
 
@@ -218,7 +218,7 @@ def _encode_microseconds(seconds: float) -> bytes:
 
 
 def device_microseconds(response: memoryview) -> int | None:
-    """Returns how long the device took, if the answer to a PUT or a GET tells that."""
+    """Returns the time spent on the device, or None if the PUT or GET response does not include it."""
     if len(response) > _LENGTH.size and (
         response[:1] == _TIMED or (not response[0] and len(response) == 1 + _LENGTH.size)
     ):

@@ -13,7 +13,7 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class OfferedAccount:
-    """An account, with its secret if it is an access key. The receiver encrypts that with its own keyring."""
+    """An account, with its secret if it is an access key. The receiver encrypts the secret with its own keyring."""
 
     account: Account
     secret: str = field(default="", repr=False)
@@ -36,7 +36,7 @@ class OfferAccounts(Ask[AccountsDigest]):
 
 @frozen
 class AccountsPage:
-    """Accounts up to the position `until`."""
+    """A page of accounts that ends at the cursor position `until`."""
 
     accounts: tuple[OfferedAccount, ...]
     until: Stamp
@@ -62,7 +62,7 @@ class KeyState:
 
 @frozen
 class KeyStates:
-    """A region's named keys. `shared` is false until its active version replicates them."""
+    """A region's named encryption keys. `shared` is True once its active version replicates keys."""
 
     keys: tuple[KeyState, ...] = ()
     shared: bool = False

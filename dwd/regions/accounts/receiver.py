@@ -177,7 +177,7 @@ class AccountReceiver:
                 await for_each_concurrent(batch, self._merge, at_once=min(len(batch), MERGES_AT_ONCE))
 
     async def _merge(self, offered: OfferedAccount) -> None:
-        """Merges one account. One that can never be merged is logged and skipped, so the digests stay different."""
+        """Merges one account. An invalid or oversized account is logged and skipped, so the digests stay different."""
         account, sealed = offered.account, b""
         if len(encode_value(offered)) > ACCOUNT_BYTES_MAX:
             _log.error(

@@ -83,7 +83,7 @@ async def merge_by(
 
 
 def _require_merge(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
-    """Keeps a proxy's login page, or an answer that was compressed on the way, from replacing the object."""
+    """Raises Conflict for a proxy's login page or compressed response, so that it cannot replace the object."""
     for form, start in _PROXY_FORMS.items():
         if start.match(answer) and not any(map(start.match, sides)):
             message = f"webhook {webhook.name} returned {form}, but neither version has that format"

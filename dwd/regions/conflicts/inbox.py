@@ -82,7 +82,7 @@ async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, de
 
 
 async def decisions(meta: MetaClient, bucket: str, *, deadline: float) -> list[ConflictDecision]:
-    """Returns the latest decisions of this region, the newest first."""
+    """Returns this region's recent conflict resolutions, newest first."""
     recent: list[ConflictDecision] = []
     for group in meta.holders(bucket):
         recent += (await meta.read_group(group, GetDecisions(bucket=bucket), deadline=deadline)).decisions

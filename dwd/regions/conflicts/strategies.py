@@ -39,7 +39,7 @@ class Plan:
 
 
 def resolver_region(charter: FederationConfig, settings: Replication) -> Region | None:
-    """Returns the one region that carries the strategy out: the oldest active one that holds the bucket."""
+    """Returns the single region that applies the strategy: the oldest active region that stores the whole bucket."""
     return next(
         (region for region in charter.regions if region.state is RegionState.ACTIVE and settings.holds_all(region)),
         None,

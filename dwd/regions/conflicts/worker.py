@@ -39,7 +39,7 @@ OPEN = gauge(
 
 
 class Resolver:
-    """Implements `Worker`. `open_records` is what the last round counted.
+    """The worker that resolves conflicts. `open_records` is the number of open conflicts in its last round.
 
     `require_confirmed` raises if the records may come from outdated disks and already be resolved.
     """

@@ -1,4 +1,4 @@
-"""Readmits a fenced region without an operator, and fails a lost one over if automatic failover is on."""
+"""Automatically readmits a fenced region, and fails over from a lost region if automatic failover is on."""
 
 from __future__ import annotations
 

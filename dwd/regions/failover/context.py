@@ -50,7 +50,7 @@ class FailoverContext:
     readiness: ReadinessMonitor | None = None
 
     def soon(self) -> float:
-        """Returns the deadline of one change."""
+        """Returns a monotonic deadline for one config change that starts now."""
         return self.clock.monotonic() + CHANGE_SECONDS
 
     async def charter(self) -> FederationConfig:
@@ -63,7 +63,7 @@ class FailoverContext:
         return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.outlook(deadline=deadline))
 
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
-        """Returns the findings as lines of a plan. They may change at any time, so they belong to its estimates."""
+        """Returns the readiness findings as text. They can change at any time, so plans list them as estimates."""
         return await self.readiness.describe(source, target, is_lost=is_lost) if self.readiness else []
 
     async def change(
@@ -97,8 +97,8 @@ class FailoverContext:
     async def outlast_lease(self, fenced: Region, lease_ms: int) -> None:
         """Waits until a fenced region can no longer acknowledge writes, even if it has not learned of the fence.
 
-        Regions that know of the fence renew no lease. So the wait begins when the others are too few to renew it.
-        Raises Unavailable until then.
+        Regions that know of the fence do not renew its lease. The wait begins once too few regions are unaware to renew
+        it. Raises Unavailable until then.
         """
         federation = await self.paxos.federation(deadline=self.soon())
         unaware: list[str] = []

@@ -20,7 +20,7 @@ LEASE_VERSION = 19
 """From this active version on, every node of the region enforces the lease."""
 CLOCKS_APART_MS = 2_000
 MEMBERS_MIN = 3
-"""Of two regions, neither can tell the loss of the other from its own isolation."""
+"""With only two regions, neither can distinguish the other's failure from its own isolation."""
 
 
 def when_cut_off(view: ControlView, federation: Federation) -> WhenCutOff:

@@ -38,7 +38,7 @@ class FailoverSpec:
         return json.dumps(asdict(self), sort_keys=True).encode()
 
     def record(self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0) -> Failover:
-        """Returns the failover record for this spec. Plans test their transitions with an unnamed one."""
+        """Builds the failover record for this spec. Planning uses an unnamed record to test a transition."""
         return Failover(
             name=name, manner=manner, source=self.source, target=self.target, by=by, reason=reason, began_unix_ms=now
         )
@@ -84,7 +84,7 @@ def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> 
 
 
 def unserved(charter: FederationConfig, source: Region, target: Region, unheld: Iterable[str] = ()) -> tuple[str, ...]:
-    """Returns a warning about buckets that the target lacks, and strongly consistent ones where it has no vote."""
+    """Returns a warning about buckets that the target does not store, or strong buckets in which it has no vote."""
     names = sorted({*unheld, *charter.strong_only_in(source, but_not=target)})
     return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
 

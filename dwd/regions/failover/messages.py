@@ -12,7 +12,7 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class Probe(Ask[Outlook]):
-    """Asks a region for its own report, and for those it has of the regions that the caller does not reach."""
+    """Asks a region for its own report, and for its copies of the reports of regions that the caller cannot reach."""
 
     audience: ClassVar[Audience] = Audience.STALE
     missing: tuple[RegionId, ...] = ()
@@ -25,7 +25,10 @@ class RegionStanding:
     """The responding region's replication status toward the requested target regions."""
 
     mark: int
-    """The requested feed position, or else one past all current changes. It is 0 while a bucket lacks a full feed."""
+    """The requested feed position, or else a position after all current changes.
+
+    It is 0 while a bucket lacks a full feed.
+    """
     arrears: Arrears
     accounts_differ: bool
     stranded: tuple[str, ...]
@@ -55,7 +58,7 @@ class AskStanding(Ask[RegionStanding]):
     check_disks: bool = False
     """Fails with geo.old_disks while the region is catching up, or if a target proves that its disks are outdated."""
     bucket: str = ""
-    """Only the changes of this bucket count. Release 1.1 counts those of all buckets."""
+    """Limits the backlog to this bucket. Release 1.1 ignores it and counts all buckets."""
 
 
 @frozen

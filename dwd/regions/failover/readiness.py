@@ -1,4 +1,4 @@
-"""Checks whether each data region could replace each other one, on request and every few minutes.
+"""Checks, on request and every few minutes, whether every data region is ready to replace every other.
 
 Each region stores the last inventory of the others, because the comparison matters most once one of them is lost.
 
@@ -120,7 +120,7 @@ class ReadinessMonitor:
         return report
 
     async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
-        """Returns the lines for a failover's plan. A lost source is not asked."""
+        """Returns the findings as lines for a failover plan. With `is_lost`, the source region is not contacted."""
         matrix, directions = await self._read_matrix(), [Direction(source, target)]
         responses = await self._ask_regions(matrix, directions, HURRIED_ASK_SECONDS, source.name if is_lost else "")
         report = self._compare(matrix, directions, responses)
@@ -221,7 +221,7 @@ class ReadinessMonitor:
         if source and target:
             is_shared = partial(self._is_shared, direction)
             yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))
-        if unheld := list(self._list_unheld(direction)):
+        if unheld := list(self._list_unreplicated_buckets(direction)):
             problem = f"{direction.target.name} does not store all objects of {first_few(unheld)}"
             yield direction.report("buckets", problem, f"dwctl geo bucket {unheld[0]} --regions REGIONS", warn=False)
 
@@ -230,7 +230,7 @@ class ReadinessMonitor:
         settings = readable_replication(view, bucket) if view.bucket(bucket) else None
         return settings is not None and settings.holds(direction.source) and settings.holds(direction.target)
 
-    def _list_unheld(self, direction: Direction) -> Iterator[str]:
+    def _list_unreplicated_buckets(self, direction: Direction) -> Iterator[str]:
         for bucket in self._meta.view.buckets_with(REPLICATION):
             settings = readable_replication(self._meta.view, bucket)
             if settings and settings.holds(direction.source) and not settings.holds_all(direction.target):

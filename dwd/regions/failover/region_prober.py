@@ -1,7 +1,7 @@
 """Probes the other regions, and stores all their reports in the control group.
 
 Only the control group's leader probes, so a link costs the same however many nodes there are. Any node answers, with a
-linearizable read of that group. So a region that has lost its quorum is as silent as a dead one.
+linearizable read of that group. So a region that has lost its quorum appears to be down.
 """
 
 from __future__ import annotations

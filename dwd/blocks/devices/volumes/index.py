@@ -9,7 +9,7 @@ with the volume position up to which the index is complete. After a crash the re
     checkpoint  journal, segment, offset, sequence               of one row
 
 Invariants: the table never holds more than what lies before the checkpoint stored in the same transaction; `volumes`
-agrees with `fragments` (bar `end`, which never falls).
+agrees with `fragments` (except for `end`, which never decreases).
 Opening reads a few pages, however large the index is. A damaged page is detected on use: SQLite reports it or
 a row is invalid, and IndexDamaged tells the device to rebuild the index. A row that points somewhere else is
 detected by the reader, because fragments are self-describing.

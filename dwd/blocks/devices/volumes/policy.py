@@ -48,6 +48,7 @@ class VolumePolicy:
         return b""
 
     def opening(self, segment: int) -> Sequence[Frame]:  # noqa: ARG002 - volumes stand alone
+        """Returns the frames to write at the start of a new volume. There are none."""
         return ()
 
     def committed(self, notes: Sequence[object]) -> None:

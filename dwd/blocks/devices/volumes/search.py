@@ -86,7 +86,7 @@ class VolumeSearch:
         for batch in self._reading[1]:
             last = segment == self._end.segment
             if isinstance(batch, Gap):
-                self._found = not (last and batch.offset >= self._end.offset)  # that one is being written
+                self._found = not (last and batch.offset >= self._end.offset)  # that batch is being written
                 return True
             self._found = any(map(self._is_match, batch.head.frames, batch.payloads))
             if self._found or (last and batch.head.end >= self._end.offset):

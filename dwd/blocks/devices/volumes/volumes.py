@@ -309,7 +309,7 @@ class Volumes:
                     del self._overlay[key]
 
     async def close(self) -> None:
-        """Write what is queued, flush the index, close all files."""
+        """Writes the queued frames, flushes the index and closes all files."""
         if self._writer is not None:
             await self._writer.close()
             with contextlib.suppress(DwError):

@@ -32,7 +32,7 @@ class Cause(Enum):
     LOAN = "loan"
     """A fragment was handed off to a substitute device and can now be moved back."""
     WEAKER = "weaker"
-    """It has a weaker profile than its bucket wants, or more fragments than the layout has devices."""
+    """The block has a weaker profile than its bucket requires, or more fragments than the layout has devices."""
     MOVE = "rebalance"
     """The newest layout places a fragment elsewhere."""
 
@@ -136,7 +136,11 @@ def needs_of(
     world: ClusterState,
     nodes: Mapping[DeviceId, NodeId],
 ) -> BlockNeeds:
-    """Compares fragment locations: `where` by the row, `intended` by its layout, `target` by the newest layout."""
+    """Determines which repair or move a block needs.
+
+    `where` holds the fragments' current devices. `intended` holds their devices in the row's layout, and `target` those
+    in the newest layout.
+    """
     scheme = parse_scheme(row.profile)
     available = {index: device for index, device in where.items() if device not in world.down and device in nodes}
     domain = _map_failure_domains(intended, nodes, scheme.parity)

@@ -29,12 +29,12 @@
 
    * for the tier hyperscale only: wide stripes cost least to keep and most to rebuild.
 
-   From three domains on every row goes on taking writes that survive one more loss while one domain is down, from six
-   on while two are. Where there are several zones, and the tier is enterprise or above or the criticality high or
+   Every row keeps accepting writes that survive one more loss while one of at least three domains is down, or two of
+   at least six. Where there are several zones, and the tier is enterprise or above or the criticality high or
    above, only rows whose block also survives the loss of a zone are considered, if there is one.
-   A survival goal narrows the rows likewise, to those that keep it.
+   A survival goal likewise limits the choice to the rows that meet it.
 
-When too few devices take data for a profile, `stand_ins` are tried in order: what survives as many losses with fewer
+When too few devices take data for a profile, `stand_ins` are tried in order: they survive as many losses with fewer
 fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it, `weaker` ones
 follow, which use plain replicas. A fallback is never a single copy.
 """

@@ -2,8 +2,8 @@
 
     root > zone > rack > node > device
 
-Two numbers rule placement:
-* `levels[n]` of a domain: the most any of its children must hold of n entries of one list. No child ever holds more, so
+Two numbers control placement (a rank is a position in a device list):
+* `levels[n]` of a domain: the minimum load of its fullest child for n entries of one list. No child ever holds more, so
   every prefix of every list is spread as well as the cluster's shape allows;
 * `targets[rank]` of a device: the slots (over all partitions, ranks 0..rank) that are its share by weight, bounded by
   what the levels let its domains hold. They are exact for the prefixes that profiles in use read and write; between

@@ -1,10 +1,10 @@
-"""A layout: which devices hold the blocks of each partition. Versioned by epoch, pure data, compact on the wire.
+"""Defines the layout, which maps each partition's blocks to devices, and its encoding. Epochs version layouts.
 
 The first two random bytes of a block's id are its placement bits. A layout cuts their range into equal partitions
 (1,024 at first; halved later as the cluster grows) and names for each an ordered list of devices: fragment i of a
 block lives on device i of its partition's list. Every prefix of a list is spread over failure domains as well as the
-cluster allows, so one list serves profiles of any width, and what follows the fragments is where hand-offs go first.
-With fewer devices than fragments the list is walked again: devices hold two.
+cluster allows, so one list serves profiles of any width, and its remaining devices are the first handoff targets.
+With fewer devices than fragments the list wraps around, so some devices hold several.
 
 Encoded form (big-endian), version 2:
 
@@ -57,7 +57,7 @@ _CRC = struct.Struct(">I")
 
 @frozen
 class LayoutDevice:
-    """A device as placement sees it. `weight` is any positive number proportional to what it should hold (GiB)."""
+    """A device in a layout. `weight` is a positive number proportional to the data that it should hold (GiB)."""
 
     device: DeviceId
     node: NodeId

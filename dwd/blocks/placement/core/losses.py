@@ -42,7 +42,7 @@ class FragmentLosses:
 
 
 def domain_of(device: Located, level: Goal) -> Hashable:
-    """Returns the domain of that level in which the device lies. Racks of two zones may have the same name."""
+    """Returns the device's failure domain at this level. Racks in different zones may have the same name."""
     match level:
         case Goal.ZONE:
             return device.zone

@@ -171,7 +171,10 @@ class Movement:
         return {device: size // self._partitions for device, size in stored.items()}
 
     def survival(self, profile: Profile, converted: Profile | None = None) -> Survival:
-        """Returns what the blocks survive. A conversion replaces a block at once, so it has no mixed placement."""
+        """Returns the blocks' failure tolerance during the change.
+
+        A conversion replaces a block atomically, so old and new locations never mix.
+        """
         if converted is not None and self._before is not None:
             before = self._compute_losses(
                 profile.parity, {(old,) for old, _ in self._iter_placements(profile.fragments)}

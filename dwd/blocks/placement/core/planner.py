@@ -1,4 +1,6 @@
-"""Fills a layout's device lists rank by rank, keeping every prefix spread out, balanced and, if possible, unchanged.
+"""Fills a layout's device lists one position (rank) at a time.
+
+Every prefix stays spread over failure domains, balanced and, if possible, unchanged.
 
 For each rank:
 1. a slot keeps the device it had wherever the failure domains allow it;
@@ -39,7 +41,7 @@ HARM_MAX = 3
 """The cap on the count of displaced entries when candidates are compared."""
 _ROUNDING = 1e-6
 _STRIDE = 0x9E37
-"""Odd, so that steps of it visit all partitions, whose number is a power of two."""
+"""The step between partitions. It is odd and their number is a power of two, so every partition is visited."""
 
 
 class Planner:
@@ -306,8 +308,9 @@ class Planner:
 
 
 class _Preference:
-    """Weighted rendezvous over nodes, then over the devices of a node. Scores are exponential variates divided by
-    weight, lower is preferred.
+    """Ranks nodes, and then each node's devices, by weighted rendezvous hashing.
+
+    A score is an exponential variate divided by the weight. Lower scores are preferred.
     """
 
     def __init__(self, table: Sequence[LayoutDevice], domains: Domains, partitions: int) -> None:

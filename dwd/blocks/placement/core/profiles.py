@@ -25,7 +25,7 @@ DATA_FRAGMENTS_MAX = 20
 PARITY_FRAGMENTS_MAX = 6
 FRAGMENTS_MAX = DATA_FRAGMENTS_MAX + PARITY_FRAGMENTS_MAX
 SCHEME_COPIES_MAX = max(COPIES_MAX, PARITY_FRAGMENTS_MAX + 1)
-"""Copies a small block of a Reed-Solomon profile may have."""
+"""The maximum number of replicas for a small block under a Reed-Solomon profile."""
 
 ALIASES = {
     "standard": "rs-6-3",

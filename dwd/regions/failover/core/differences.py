@@ -1,6 +1,6 @@
 """Compares the configuration of two regions.
 
-Where either region could be changed, both directions give the same command, so running it clears both findings.
+If changing either region would fix a difference, both failover directions suggest the same command, which fixes both.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ IsShared = Callable[[str], bool]
 def compare(
     direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared, *, is_stale: bool = False
 ) -> Iterator[Finding]:
-    """Yields what the target lacks. A section that either region did not report is skipped."""
+    """Yields a finding for each configuration that the target lacks. Skips sections that either region omitted."""
     yield from _compare_keys(direction, source, target, is_stale=is_stale)
     yield from _compare_oversized(direction, source, target)
     for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS}):
@@ -61,7 +61,7 @@ def report_no_channel(direction: Direction) -> Finding:
 
 
 def _compare_oversized(direction: Direction, source: Inventory, target: Inventory) -> Iterator[Finding]:
-    """Warns of any difference in such a section, because its digest cannot show that the difference is harmless."""
+    """Warns of any difference in an oversized section, because a digest cannot show that it is harmless."""
     for section in sorted({*source.oversized, *target.oversized}):
         wanted, present = source.digest_section(section), target.digest_section(section)
         if wanted and present and wanted != present:

@@ -131,7 +131,7 @@ class Matrix:
         return self.stand_in(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
 
     def _explain_waiting(self, region: Region) -> list[str]:
-        """Returns what keeps a fenced region closed, or a lost one from being failed over."""
+        """Explains why a fenced region stays closed, or why a lost region has not been failed over."""
         report = self.reports.get(region.number)
         if region.state is RegionState.FENCED and report is not None:
             return [

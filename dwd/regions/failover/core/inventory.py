@@ -32,7 +32,7 @@ class Inventory:
     """The usable capacity, if it is known."""
     free_bytes: int = 0
     is_unavailable: bool = False
-    """Some of its data cannot be read or written."""
+    """True if some of the region's data cannot be read or written."""
     oversized: Mapping[str, str] = field(default_factory=dict)
     """The digest of each section that was too large for `sections`."""
 
@@ -58,7 +58,7 @@ class Finding:
 
 @frozen(kw_only=False)
 class Direction:
-    """A possible failover."""
+    """The source and target regions of a possible failover."""
 
     source: Region
     target: Region

@@ -60,7 +60,7 @@ class RegionReport:
     """How long after `majority_unix_ms` the reporter stops acknowledging writes. 0 means never."""
 
     def has_majority(self) -> bool:
-        """Returns whether the reporter and those that answered it are a majority."""
+        """Returns whether the reporting region and the regions that answered its probes form a majority."""
         return is_majority(sum(not probe.trouble for probe in self.observations), len(self.observations))
 
     def of(self, region: int) -> Observation | None:
