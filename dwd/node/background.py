@@ -218,7 +218,7 @@ class Background:
     def _start_local_workers(self) -> None:
         context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
 
-        async def removed(told_by: NodeId) -> None:
+        async def on_removed(told_by: NodeId) -> None:
             error = await asyncio.to_thread(
                 write_removed, context.files, context.paths, context.identity, told_by, context.clock
             )
@@ -231,7 +231,7 @@ class Background:
             addresses=self.network.membership.addresses,
             last_contact=self.metadata.host.last_contact,
             ask=lambda node: clocks.unix_ms(node, seconds=ASK_SECONDS),
-            on_removed=removed,
+            on_removed=on_removed,
         )
         host = self.storage.host
         self._run(removal, self.finder, self.storage.monitor, TrimWorker())

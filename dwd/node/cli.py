@@ -1,4 +1,4 @@
-"""The `dwd` command. `commands` holds more of its verbs.
+"""The `dwd` command. More subcommands are in `commands`.
 
 Heavy parts are imported by the command that needs them.
 """
@@ -342,7 +342,7 @@ def main(command: typer.Typer = app) -> None:
 
 
 def _exit_with_help(root: typer.Typer, words: list[str]) -> None:
-    """Prints the help in the layout of dwctl and exits, if the words ask for it or name no verb."""
+    """Prints help in dwctl's layout and exits, if the arguments ask for help or name no subcommand."""
     if words[1:] and set(HELP).isdisjoint(words):
         return
     command: Any = typer.main.get_command(root)

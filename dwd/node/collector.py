@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def tracing_to_collector(settings: Settings, view: ControlView) -> AsyncIterator[Sender | None]:
-    """Traces requests while it is open. Yields None, and does nothing, where no collector is set."""
+    """Exports request traces while the context is open. Yields None if no collector is configured."""
     telemetry = settings.telemetry
     if not telemetry.otlp_endpoint:
         yield None

@@ -24,7 +24,7 @@ UNUSED_SECONDS = 30.0
 
 
 def import_starts(features: Iterable[Feature]) -> None:
-    """Imports each feature's `start`. A daemon that stands by does so before it waits."""
+    """Imports each feature's `start` function. A standby daemon calls this before it waits to take over."""
     for feature in features:
         if feature.start:
             lazy.load_now(feature.start)

@@ -47,7 +47,7 @@ def options_of(settings: Settings) -> ProcessOptions:
 def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     """Sets up the allocator, checksums, file descriptors, the log and the metrics of the process.
 
-    Raises SafetyRefused where FIPS mode is asked for and cannot be had.
+    Raises SafetyRefused if FIPS mode is requested but unavailable.
     """
     if options.fips:
         require_fips(OpenSsl())

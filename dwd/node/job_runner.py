@@ -18,7 +18,7 @@ _log = structlog.get_logger("dwd.node")
 
 @asynccontextmanager
 async def job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[JobRunner]:
-    """Releases the leases of the running jobs when the block ends."""
+    """Yields the job runner, and releases the leases of its running jobs on exit."""
     async with Tasks("jobs", _log_failure) as tasks:
         node = context.identity.node_id
         runner = JobRunner(node=node, meta=meta, kinds=(), tasks=tasks, clock=context.clock, rng=context.rng)

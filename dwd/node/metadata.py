@@ -168,7 +168,10 @@ def _report_poor_links(network: Network, host: Host) -> None:
 async def _prepare_machines(
     node_context: NodeContext, databases: Databases
 ) -> tuple[ThreadLanes, ThreadLanes, AsyncExitStack]:
-    """Starts the shard processes. Returns the lanes of state machines and of snapshots, and what stops them all."""
+    """Starts the shard processes.
+
+    Returns the thread pools for state machines and for snapshots, and an exit stack that stops everything.
+    """
     settings, module = node_context.settings, node_context.ports.shard_module
     count = 0 if node_context.vfs and not module else choose_shard_processes(settings)
     async with AsyncExitStack() as stack:

@@ -1,7 +1,7 @@
 """Serves /metrics to unauthenticated clients, which may scrape very often or read very slowly.
 
 Invariants:
-* one text is rendered at a time, and all who asked before it was begun share it;
+* only one rendering runs at a time, and all requests that arrived before it began share its text;
 * at most SENT_MAX texts are held for readers. One more cuts off the readers of the oldest, so a scrape that never ends
   neither fills the memory nor keeps Prometheus out;
 * other machines learn no names of buckets, unless the settings allow it.
@@ -41,7 +41,7 @@ class Scrapes:
         self._renders_started = 0
         self._waiting = 0
         self._newest: dict[tuple[Form, bool, bool], _Rendering] = {}
-        """The last text of each form, encoding and content. It is kept only while somebody waits."""
+        """The latest rendering for each format, encoding and content. It is kept only while a request waits."""
         self._sent: list[_Rendering] = []
 
     async def answer(self, exchange: Exchange) -> Reply:
@@ -54,7 +54,7 @@ class Scrapes:
         return await self.reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
 
     async def reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
-        """Returns a reply that has all that was recorded before this call, also by gateway workers."""
+        """Returns all metrics recorded before this call, including those of gateway workers."""
         text = await self._render_fresh(form, gzip=gzip, by_bucket=by_bucket)
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
         if gzip:

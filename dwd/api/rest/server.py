@@ -1,7 +1,7 @@
 """The REST listener: probes, metrics and the API.
 
-A request is served in this order: admit (else 503, before a byte of its body is buffered), route, authenticate, look at
-its caller's rate, handle, answer. A client that asked for `100 Continue` gets it when its body is first wanted.
+A request is served in this order: admit (else 503, before a byte of its body is buffered), route, authenticate, check
+the rate limit, handle, answer. A client that asked for `100 Continue` gets it when its body is first wanted.
 
 Invariants: every answer carries X-Request-Id; a failure is a problem document; nothing waits for a client longer than
 `idle_seconds`.
@@ -67,7 +67,7 @@ _CLASSES: Classes = {
 
 
 class RestServer:
-    """One listener. `start` and `stop` are called once each, on the same event loop.
+    """The REST API's HTTP listener. `start` and `stop` are called once each, on the same event loop.
 
     It starts with `probes` alone. The first request for another path awaits `load`, which returns all endpoints.
     """
@@ -105,7 +105,7 @@ class RestServer:
         self.meter = meter or SloMeter()
         """Counts the requests for blobs against the SLOs."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
-        """Returns whether the node is failed over. Operators are served either way."""
+        """Returns whether the node admits clients, which a failover changes. Operators are always served."""
         self.clients: set[str] = set()
         """The ids of the requests for blobs that are in progress."""
         self.mounts: dict[str, Mount] = {}
@@ -146,7 +146,7 @@ class RestServer:
         return self.port
 
     async def stop(self, grace_seconds: float = STOP_SECONDS) -> None:
-        """Drains the connections. Requests for blobs are cut after `grace_seconds`, the others sooner."""
+        """Drains the connections. Blob requests are aborted after `grace_seconds`, and other requests sooner."""
         self._stopping, began = True, self._clock.monotonic()
 
         def is_late() -> bool:
@@ -319,11 +319,11 @@ class RestServer:
 
     async def _require_capacity(self, ticket: Ticket, headers: dict[str, str]) -> None:
         if not (self._options.requests_max and await self.requests.admit(ticket, headers, ticket.record.operation)):
-            raise _shed()
+            raise _build_overload_error()
 
     async def _admit_reply(self, reply: Reply, record: AccessRecord) -> Reply:
         if record.method == "GET" and not await self.requests.admit_download(record, reply):
-            raise _shed()
+            raise _build_overload_error()
         return reply
 
     async def _authenticate(
@@ -385,7 +385,7 @@ class RestServer:
         return f"{self._id_prefix}{self._served:010x}"
 
 
-def _shed() -> Busy:
+def _build_overload_error() -> Busy:
     telemetry.limited("requests")
     return Busy("rest.busy", "this node has reached its limit of concurrent requests", hint="retry later")
 

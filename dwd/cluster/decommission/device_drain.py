@@ -88,7 +88,7 @@ class DeviceDrainKind:
         )
 
     async def _check_space(self, targets: list[DeviceView], needed_bytes: int, *, force: bool) -> tuple[str, ...]:
-        """Raises SafetyRefused if the other devices lack the space for its data."""
+        """Checks that the other devices have enough space. If not, raises SafetyRefused, or warns under `force`."""
         spaces = await self._survey.fleet.spaces()
         free = sum(spaces[view.device].free for view in targets if view.device in spaces)
         if free >= needed_bytes:
@@ -101,7 +101,7 @@ class DeviceDrainKind:
         return (message,)
 
     async def _goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
-        """Raises SafetyRefused where a survival goal needs the device."""
+        """Checks that no survival goal needs the device. Otherwise raises SafetyRefused, or warns under `force`."""
         survey, present = self._survey, self._survey.layout()
         goals = {policy: bucket for policy, bucket in survey.policies().items() if policy.goal is not Goal.NONE}
         if present is None or not goals:

@@ -93,7 +93,7 @@ class DeviceRetireKind:
         job.conclude(f"{name} left the cluster; next: {self._describe_next_step(device)}")
 
     def _describe_next_step(self, device: DeviceId) -> str:
-        """Tells the operator what to do with the disk, and with a node that has no other."""
+        """Tells the operator what to do with the disk, and with its node if that has no other device."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
         reuse = "mount an empty disk at its path and restart the node, or remove it from `[[device]]` in dwd.toml"

@@ -24,7 +24,7 @@ _ALL_GARBAGE = GcPage(before=Stamp((1 << 63) - 1), limit=QUERY_PAGE_MAX)
 async def wait_for_downloads(
     job: RunningJob, survey: Survey, devices: Collection[DeviceId], *, forced: bool = False
 ) -> None:
-    """Waits until no pinned garbage is on those of the devices that are up. Raises Unavailable.
+    """Waits until no download reads deleted blocks from these devices. Ignores down devices. Raises Unavailable.
 
     If `forced`, waits only for blocks that cannot be read from the other devices.
     """

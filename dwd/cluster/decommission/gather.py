@@ -42,7 +42,7 @@ class Fleet(Protocol):
     async def spaces(self) -> Mapping[DeviceId, Space]: ...
 
     async def troubles(self) -> tuple[str, ...]:
-        """Returns the reasons why the cluster is not healthy, and none while it is."""
+        """Returns the reasons why the cluster is unhealthy. The result is empty if it is healthy."""
         ...
 
 

@@ -39,7 +39,7 @@ GROUPS_NAMED_MAX = 4
 
 
 class Mover:
-    """Runs the steps. Each is safe to repeat, also on another node."""
+    """Runs the steps that move replicas and data off a node. Each step is safe to repeat, even on another node."""
 
     def __init__(self, survey: Survey) -> None:
         self._survey = survey
@@ -59,8 +59,10 @@ class Mover:
         await job.control(SetNodeStanding(node=node, standing=standing))
 
     async def leave(self, job: RunningJob, details: Details) -> None:
-        """Marks the node, then repeats the safety check on a state that includes the mark. So if two nodes start to
-        leave at once, the later one sees both. Raises SafetyRefused after making the node active again.
+        """Marks the node as draining, then repeats the safety check on a state that includes the mark.
+
+        If two nodes start to leave at once, the later check thus sees both. Raises SafetyRefused after reactivating the
+        node.
         """
         node = details.node_id
         row = await self.row(node)
@@ -104,8 +106,10 @@ class Mover:
         return f"{blocker}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else blocker
 
     async def place_without(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
-        """Ensures a layout without the node's devices. The worker normally creates it. The job does if operators manage
-        layouts, or if a successor takes over the node's slots.
+        """Ensures that a layout without the node's devices is applied.
+
+        The layout worker normally does this. The job does it if layouts are manual, or if a successor takes over the
+        node's slots.
         """
         topology = self._survey.meta.view.topology()
         present = self._survey.layout()
@@ -179,7 +183,7 @@ class Mover:
         return all(view.health is DeviceHealth.LOST for view in views if view.node == node)
 
     def living_devices(self, node: NodeId) -> tuple[DeviceId, ...]:
-        """Returns the node's devices that have not been given up."""
+        """Returns the node's devices that are not marked as lost."""
         views = self._survey.topology.devices()
         return tuple(
             device

@@ -54,7 +54,7 @@ class ReplaceKind:
         view = self._survey.meta.view
         node = node_alone(view, arguments, kind=self.name)
         successor = node_alone(view, arguments, kind=self.name, name=SUCCESSOR)
-        self._require_fit(node, successor)
+        self._validate_successor(node, successor)
         dead = node.liveness is Liveness.DOWN
         departure = await self._survey.departure(node, dead=dead, successor=successor)
         details = Details(
@@ -75,7 +75,7 @@ class ReplaceKind:
             details=encode_details(details),
         )
 
-    def _require_fit(self, node: NodeRow, successor: NodeRow) -> None:
+    def _validate_successor(self, node: NodeRow, successor: NodeRow) -> None:
         if node.node == successor.node:
             raise InvalidArgument("node.replaces_itself", f"{node.name} cannot replace itself")
         if successor.standing is not NodeStanding.ACTIVE or successor.liveness is not Liveness.UP:
@@ -103,13 +103,13 @@ class ReplaceKind:
             case 3:
                 _ = await mover.move_data(job, node, name=name, total=job.plan.total, forced=details.forced)
             case 4:
-                await self._leave(job, details)
+                await self._remove_old_node(job, details)
             case 5:
                 await mover.move_votes(job, node, name=name, everything=True)
             case _:
                 raise InvariantViolation(f"node.replace has no step {job.step}")
 
-    async def _leave(self, job: RunningJob, details: Details) -> None:
+    async def _remove_old_node(self, job: RunningJob, details: Details) -> None:
         row = await self._mover.row(details.node_id)
         if row is not None and row.standing is NodeStanding.ACTIVE:
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")

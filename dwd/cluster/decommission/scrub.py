@@ -68,7 +68,7 @@ class ScrubKind:
                 continue
             progress = await self._fleet.devices(order)
             topology = self._meta.view.topology()
-            left = [device for device in wanted if not _is_over(topology, device, progress.get(device))]
+            left = [device for device in wanted if not _is_scrub_finished(topology, device, progress.get(device))]
             silent = await self._request_scrubs(job, order, progress, {device: wanted[device] for device in left})
             started = _select_started(progress, wanted, order)
             done, total = sum(p.done_bytes for p in started), max(job.plan.total, sum(p.total_bytes for p in started))
@@ -110,7 +110,7 @@ class ScrubKind:
         """Reports the findings again, in case another node took over the job after the last poll."""
         wanted, order = _decode_devices(job.plan), f"job-{job.id}"
         progress, topology = await self._fleet.devices(order), self._meta.view.topology()
-        if all(_is_over(topology, device, progress.get(device)) for device in wanted):
+        if all(_is_scrub_finished(topology, device, progress.get(device)) for device in wanted):
             job.conclude(_summarize(_select_started(progress, wanted, order), len(wanted)))
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -147,7 +147,7 @@ def _select_started(
     return [progress[device] for device in wanted if device in progress and progress[device].order == order]
 
 
-def _is_over(topology: Topology, device: DeviceId, progress: ScrubProgress | None) -> bool:
+def _is_scrub_finished(topology: Topology, device: DeviceId, progress: ScrubProgress | None) -> bool:
     """Returns whether the device was read completely, or was given up and has nothing to read."""
     row = topology.device(device)
     return row is None or row.state in FINAL_STATES or (progress is not None and progress.done)

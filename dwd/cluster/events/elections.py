@@ -28,13 +28,13 @@ GROUPS_MAX = 1_000
 GROUPS_NAMED_MAX = 4
 RECENT_MS = 120_000
 HAND_OVERS = ("failover.began", "failover.relieved")
-"""Kinds of events after which a node gives away what it leads."""
+"""The kinds of events after which a node transfers its leaderships to other nodes."""
 ARRIVALS = ("node.joined", "node.up", "failover.ended")
-"""Kinds of events after which a node is given something to lead."""
+"""The kinds of events after which a node receives leaderships."""
 
 
 class ElectionSource(Protocol):
-    """What elections need of `dwd.raft.host.host.Host`."""
+    """The methods of `dwd.raft.host.host.Host` that election reporting uses."""
 
     def take_elections(self) -> Mapping[GroupId, Election]: ...
 
@@ -57,6 +57,7 @@ class Elections:
         self._won: dict[NodeId, _Takeover] = {}
 
     def look(self, now: float) -> None:
+        """Collects the elections won since the last call."""
         for group, election in self._host.take_elections().items():
             self._won.setdefault(election.former, _Takeover(since=now)).terms[group] = election.term
 

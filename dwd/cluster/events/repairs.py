@@ -57,6 +57,7 @@ class Repairs:
         self._event_count = 0
 
     def look(self, now: float) -> None:
+        """Adds the repairs since the last call to the current run."""
         for (need, group), blocks in (+self._untold).items():
             self._run = self._run or _Run(began=now, last=now)
             self._run.last = now

@@ -1,7 +1,7 @@
 """Sends this node's events to the control group, one at a time.
 
 Invariant: all nodes together send the control group about EVENTS_PER_SECOND events at most, whatever happens to them.
-Meanwhile each source adds up what it sees, in memory that the number of groups bounds.
+Meanwhile each source aggregates its observations, in memory bounded by the number of groups.
 
 Hazard: what a node has not sent yet is lost when it stops.
 """
@@ -33,7 +33,7 @@ class Source(Protocol):
         ...
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:
-        """Returns an event that is due, and forgets it. It has a key, because it may be sent more than once."""
+        """Removes and returns an event that is due. The event has a deduplication key, since it may be sent again."""
         ...
 
 

@@ -33,7 +33,7 @@ class LocalContext:
     traffic: Traffic
 
     def admit(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
-        """Makes the checks that begin every plan. Raises InvalidArgument, Conflict."""
+        """Checks the arguments and version, and that no other failover runs. Raises InvalidArgument or Conflict."""
         if unknown := sorted(arguments.keys() - {"reason", *known}):
             hint = f"valid arguments: {', '.join(known)} and reason"
             raise InvalidArgument("failover.arguments", f"{kind} has no argument {unknown[0][:40]!r}", hint=hint)

@@ -35,7 +35,7 @@ OPEN, HAND_BACK = "let clients in", "hand leaderships back"
 DRAIN_DEFAULT = "10s"
 DRAIN_SECONDS_MAX = 600
 FINISH_SECONDS = 60.0
-"""Requests in progress get this long."""
+"""How long a failover waits for requests in progress to finish."""
 POLL_SECONDS = 1.0
 ASKED_AT_ONCE = 16
 NAMED_MAX = 12

@@ -34,7 +34,7 @@ PLAN_CHANGED = "job.plan_changed"
 class Entry:
     """One failover. `manner` is "leader", "node", "zone" or "return".
 
-    `targets` names the first nodes that took groups over. `longest_ms` is the longest that one of them did not serve.
+    `targets` names the first nodes that took groups over. `longest_ms` is the longest interruption of any group.
     """
 
     job: int
@@ -69,7 +69,7 @@ class History:
                 raise Conflict("failover.under_way", _describe_running(row), hint=_format_watch_hint(row))
 
     async def take_turn(self, job: RunningJob) -> JobRow:
-        """Returns the job's own row, and brings the local control state up to date. Raises Conflict."""
+        """Refreshes the local control state and returns the job's row. Raises Conflict if an older failover is live."""
         await self._meta.refresh_view(deadline=self._make_deadline())
         live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._make_deadline())).jobs
         for row in live:

@@ -1,6 +1,6 @@
 """The job "failover.leader", which transfers the leadership of one group, or of all groups that a node leads.
 
-The node goes on serving. After handing over everything it is given nothing for RELIEF_SECONDS, because the balancer
+The node goes on serving. After handing over all groups it gets no leadership for RELIEF_SECONDS, because the balancer
 would otherwise undo the failover at once.
 """
 

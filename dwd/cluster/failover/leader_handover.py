@@ -3,7 +3,7 @@
 The interruption of a group runs from just before its leader is asked until the group has answered a linearizable read,
 which a new leader does only after its first commit. That is an upper bound: requests wait meanwhile, and none fails.
 
-Hazard: a handover carries no lease. One that a former runner sends late only moves a leadership once more.
+Hazard: a handover carries no lease. A late request from a former job runner just moves a leadership again.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class LeaderHandover:
         return eligible_nodes(self._meta.view.topology())
 
     def willing(self) -> frozenset[NodeId]:
-        """Returns the eligible nodes that the balancer would leave a group with."""
+        """Returns the eligible nodes from which the balancer would not take leaderships away again."""
         return self.takers() - not_leading(self._meta.view.topology(), self._clock.unix_ms())
 
     async def away(self, job: RunningJob, going: Collection[NodeId]) -> None:

@@ -19,13 +19,13 @@ def shard_jobs(view: JobView) -> list[JobRow]:
 
 
 def backup_under_way(view: JobView) -> str:
-    """Returns the name of a job that takes a backup, or nothing. One that is paused or blocked does not count."""
+    """Returns the name of a running backup job, or an empty string. Paused and blocked jobs do not count."""
     going = (job for job in view.live_jobs() if job.state is not JobState.PAUSED and not job.blocker)
     return next((job_name(job.job) for job in going if job.kind == BACKUP_KIND), "")
 
 
 def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
-    """Returns the oldest live job that concerns each shard. Those of a merge or split include its new shards."""
+    """Maps each shard to the oldest live job that affects it. A merge or split also affects its new shards."""
     jobs: dict[GroupId, JobRow] = {}
     shard_map = view.topology().shard_map
     groups = [entry.group for entry in shard_map.ranges]

@@ -1,9 +1,10 @@
-"""Ends the claims on blocks that no other shard uses any more (`dwd.meta.core.shard.resharding.foreign`).
+"""Releases the claims that keep blocks alive for other shards (`dwd.meta.core.shard.resharding.foreign`).
 
-A shard that has stopped using a foreign name asks all shards of the bucket. If none uses it, the owner ends the claim.
-If one does, that one will ask in its turn. Every step may be repeated.
+When a shard stops referencing another shard's block, it queries all shards of the bucket. If none uses the block, its
+owner ends the claim. Otherwise the remaining user makes the same check later. Every step may be repeated.
 
-Invariant: all shards that are asked, and the owner, are those of one map. One that was split or merged since refuses.
+Invariant: the queried shards and the owner come from the same shard map. A shard that has since been split or merged
+rejects the request.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The load and the size of the replicas on this node. Asking for them wakes no group."""
+"""Measures the load and size of this node's replicas, without waking idle Raft groups."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Gauges:
         return reports
 
     def _collect(self) -> None:
-        """Empties the meter. A replica is measured from when it is first seen, so replaying its log is no load."""
+        """Takes the meter's counts. A replica is measured only after it is first seen, so log replay does not count."""
         before, counted, now = self._windows, self._meter.take(), self._clock.monotonic()
         for group in before.keys() & counted.keys():
             before[group].add(counted[group])

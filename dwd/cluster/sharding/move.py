@@ -1,7 +1,7 @@
 """The job shard.move: one replica of a shard goes to another node, while the shard serves.
 
 The job pins the members that it wants, and the shard's leader takes the steps as it does for any pin
-(`dwd.meta.core.membership`): learner, caught up, joint change, removed. Then the job gives the choice of members back.
+(`dwd.meta.core.membership`): learner, caught up, joint change, removed. Then the job restores automatic placement.
 
 Invariants:
 * the pin is changed only by compare-and-swap, so what an operator pins meanwhile stands, and ends the job;
@@ -92,7 +92,7 @@ class MoveKind:
         shards = await self._survey.shards()
         shard = next((facts for facts in shards if facts.group == group and facts.leader), None)
         if shard is None:
-            raise _leaderless(group)
+            raise _no_leader_error(group)
         source = node_named(topology, arguments["from"]).node
         named = arguments.get("to")
         target = node_named(topology, named).node if named else best_target(topology, shards, shard, source)
@@ -107,11 +107,11 @@ class MoveKind:
         elif job.step_name == UNPIN:
             await _repin(job, move, move.after)
         else:
-            await self._follow(job, move)
+            await self._wait_for_members(job, move)
 
     async def verify(self, job: RunningJob) -> None:
         move = from_json(Details, job.plan.details)
-        shard, topology = await self._look(move), self._meta.view.topology()
+        shard, topology = await self._read_shard_facts(move), self._meta.view.topology()
         source, target = node_name(topology, move.source), node_name(topology, move.target)
         if move.target not in shard.voters or move.source in shard.voters:
             raise Conflict(
@@ -130,15 +130,15 @@ class MoveKind:
             return
         require_first(self._meta.view, job.id, move.group)
         _require_no_resharding(await self._topology(), move.group)
-        if _list_members(await self._look(move)) != move.members:
-            raise _overruled(move.group)
+        if _list_members(await self._read_shard_facts(move)) != move.members:
+            raise _overruled_error(move.group)
         _ = await job.control(SetSetting(name=setting, value=move.during, expected=move.before))
 
-    async def _follow(self, job: RunningJob, move: Details) -> None:
+    async def _wait_for_members(self, job: RunningJob, move: Details) -> None:
         words, reached = _REACHED[job.step_name]
         while True:
             try:
-                shard = await self._look(move)
+                shard = await self._read_shard_facts(move)
                 if reached(shard, move):
                     return
                 if _find_conflict(self._meta.view.topology(), shard, move):  # this node's copy may be behind
@@ -154,12 +154,12 @@ class MoveKind:
         if trouble := _find_conflict(await self._topology(), shard, move):
             raise trouble
 
-    async def _look(self, move: Details) -> ShardFacts:
+    async def _read_shard_facts(self, move: Details) -> ShardFacts:
         shard = await self._survey.shard(move.group, among=(*move.members, move.target))
         if not shard.leader:
             shard = await self._survey.shard(move.group)
         if not shard.leader:
-            raise _leaderless(move.group)
+            raise _no_leader_error(move.group)
         return shard
 
     async def _topology(self) -> Topology:
@@ -242,7 +242,7 @@ def _require_no_resharding(topology: Topology, group: GroupId) -> None:
 def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
     """Returns the conflict that prevents the move from finishing, if any."""
     if topology.setting(pins.setting_of(move.group)) != move.during:
-        return _overruled(move.group)
+        return _overruled_error(move.group)
     if move.target not in shard.voters and not _accepts_replicas(topology, move.target):
         message = f"{node_name(topology, move.target)} became unavailable before it caught up"
         return Conflict("shard.target_gone", message, hint="the shard keeps its members; move it to another node")
@@ -250,7 +250,7 @@ def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conf
 
 
 async def _repin(job: RunningJob, move: Details, pin: str) -> None:
-    """Replaces the job's own pin, and no other."""
+    """Replaces the job's membership pin with `pin`, unless the pin has changed since."""
     try:
         _ = await job.control(SetSetting(name=pins.setting_of(move.group), value=pin, expected=move.during))
     except Conflict as error:
@@ -273,11 +273,11 @@ def _format_hint(group: GroupId) -> str:
     return f"run `dwctl shard show {group}` to list its voters"
 
 
-def _overruled(group: GroupId) -> Conflict:
+def _overruled_error(group: GroupId) -> Conflict:
     return Conflict(
         "shard.move_overruled", f"the members of shard {group} were changed during the move", hint=_format_hint(group)
     )
 
 
-def _leaderless(group: GroupId) -> Unavailable:
+def _no_leader_error(group: GroupId) -> Unavailable:
     return Unavailable("shard.no_leader", f"shard {group} has no leader", hint=f"see `dwctl raft status {group}`")

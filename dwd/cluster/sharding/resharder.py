@@ -109,13 +109,13 @@ class Resharder:
         for change in self._list_running():
             if self._node in change.voters and not self._is_done(change):
                 with _collect_errors(errors):
-                    copying |= await self._serve(change)
+                    copying |= await self._advance_voter(change)
             if self._meta.leads(CONTROL_GROUP):
                 with _collect_errors(errors):
                     await self._end_if_over(change)
         if topology := self._meta.view.topology_or_none():
             with _collect_errors(errors):
-                await self._tidy(topology.shard_map)
+                await self._drop_leftovers(topology.shard_map)
         if errors and not self._is_switching():
             raise errors[0]
         if errors:
@@ -136,7 +136,7 @@ class Resharder:
     def _is_done(self, change: Resharding) -> bool:
         return change.published and self._node in change.born
 
-    async def _serve(self, change: Resharding) -> bool:
+    async def _advance_voter(self, change: Resharding) -> bool:
         """Takes this voter's next step. Returns whether pages are left to copy."""
         children = [child.group for child in change.children]
         missing = [child for child in children if child not in self._founded and child not in self._host.groups()]
@@ -213,7 +213,7 @@ class Resharder:
             await self._meta.control(PublishResharding(resharding=one.id), deadline=self._soon())
 
     async def _end_if_over(self, change: Resharding) -> None:
-        """Ends a resharding that is done, and one whose job is over before a parent has closed."""
+        """Ends a resharding that is complete, or whose job ended before any parent closed."""
         if change.published:
             waited = self._clock.monotonic() - self._published_at.setdefault(change.id, self._clock.monotonic())
             over = set(change.born) >= set(change.voters) or waited >= self._stragglers_seconds
@@ -225,7 +225,7 @@ class Resharder:
                 await self._before_end()
             await self._meta.control(EndResharding(resharding=change.id), deadline=self._soon())
 
-    async def _tidy(self, shard_map: ShardMap) -> None:
+    async def _drop_leftovers(self, shard_map: ShardMap) -> None:
         """Discards unneeded copies, and drops the replicas of shards that were replaced."""
         if not shard_map.last_group:
             return

@@ -76,15 +76,15 @@ class Steps:
             if job := busy.job_on(self.meta.view, parent):
                 raise busy.in_the_way(job, parent)
             if topology.shard_map.resharding_of(parent) is not None:
-                raise _busy(parent, "is being split or merged")
+                raise _busy_error(parent, "is being split or merged")
             present = decode_configuration((await self._require_ready(parent)).configuration)
             if away := _list_down(topology, [voter.node for voter in data_voters(present).members]):
                 raise _voter_away(parent, away)
             if present.is_joint or membership.outstanding(membership.wanted(topology, parent, present), present):
-                raise _busy(parent, "is moving to other nodes")
+                raise _busy_error(parent, "is moving to other nodes")
 
     async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
-        """The step RESERVE. From here on the parents get the first one's voters, and keep them."""
+        """Runs the step RESERVE. From then on, all parent shards have the voters of the first parent."""
         parents = details_of(job).parents
         for parent in parents:
             busy.require_first(self.meta.view, job.id, parent)
@@ -164,13 +164,17 @@ class Steps:
         try:
             standing = await self._read_state(parent)
         except WrongShard as error:
-            raise _busy(parent, "has just been split or merged") from error
+            raise _busy_error(parent, "has just been split or merged") from error
         if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
             raise too_early("splitting or merging", max(schema.VERSION, standing.version + 1))
         if standing.version > self.meta.version(CONTROL_GROUP) >= AUTOMATIC:
-            raise _busy(parent, "has a newer version than the control group, as happens during an upgrade rollback")
+            raise _busy_error(
+                parent, "has a newer version than the control group, as happens during an upgrade rollback"
+            )
         if standing.trimming or standing.closed_for:
-            raise _busy(parent, "is still being trimmed after its split" if standing.trimming else "is being replaced")
+            raise _busy_error(
+                parent, "is still being trimmed after its split" if standing.trimming else "is being replaced"
+            )
         return standing
 
     async def _read_state(self, group: GroupId) -> ShardStanding:
@@ -178,7 +182,10 @@ class Steps:
 
 
 def shard_named(arguments: Mapping[str, str], shard_map: ShardMap, *others: str) -> tuple[GroupId, bytes, bytes]:
-    """Returns the shard of a job, with its bounds. `others` are further arguments. Raises InvalidArgument, NotFound."""
+    """Returns the shard that a job's arguments name, with its key bounds.
+
+    `others` lists the other allowed arguments. Raises InvalidArgument or NotFound.
+    """
     number = parse_number(arguments.get(SHARD, ""))
     if number is None or set(arguments) - {SHARD, *others}:
         raise InvalidArgument("shard.arguments", f"the job takes {' and '.join((f'{SHARD}=NUMBER', *others))}")
@@ -212,7 +219,7 @@ def _describe_wait(topology: Topology, voters: Sequence[NodeId], done: Sequence[
     return f"{', '.join(names)} still {'has' if len(names) == 1 else 'have'} to {what}" if names else ""
 
 
-def _busy(group: GroupId, what: str) -> Conflict:
+def _busy_error(group: GroupId, what: str) -> Conflict:
     return Conflict(SHARD_BUSY, f"shard {group} {what}", hint=f"try again later; see `dwctl shard show {group}`")
 
 

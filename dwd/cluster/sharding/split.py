@@ -1,4 +1,4 @@
-"""The job "shard.split": two new shards take over the keys of one (docs/design/shards.md)."""
+"""The job "shard.split", which replaces one shard with two new shards (docs/design/shards.md)."""
 
 from __future__ import annotations
 

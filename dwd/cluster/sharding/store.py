@@ -33,12 +33,12 @@ class BalancerStore:
         self._saved: dict[GroupId, float] = {}
 
     async def note(self, row: DecisionRow) -> None:
-        """Keeps a decision under the control group's log index, which no wrong clock can put out of order."""
+        """Stores a decision, keyed by the control group's log index so that a wrong clock cannot reorder decisions."""
         await self._decisions.put(numbered(self._meta.position(CONTROL_GROUP)), row)
         await self._decisions.trim(DECISIONS_KEPT)
 
     async def decisions(self, shard: int, limit: int) -> list[DecisionRow]:
-        """Returns the last decisions about a shard, or about all for 0. The newest comes last."""
+        """Returns the latest decisions about a shard, or about all shards if `shard` is 0. The newest comes last."""
         rows = [record.value async for record in self._decisions.each() if shard in {0, record.value.shard}]
         return list(deque(rows, maxlen=limit))
 

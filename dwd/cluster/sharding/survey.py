@@ -40,7 +40,7 @@ class ShardSurvey:
         return next(shard for shard in combined(shard_map.ranges, reports) if shard.group == group)
 
     async def keys(self, shard: ShardFacts) -> KeyLoad:
-        """Returns the load of a shard's keys, from its members alone."""
+        """Returns the shard's load by key, querying only its members."""
         members = [member.node for member in shard.members.members]
         reports = await self._ask(members or None, (shard.group,), keys=True)
         return summed([report.keys for report in reports if report.keys])

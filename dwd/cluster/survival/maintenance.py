@@ -1,7 +1,7 @@
-"""Begins and ends the maintenance of nodes, and clears away the notices that have run out.
+"""Starts and ends node maintenance, and removes expired maintenance notices.
 
-A maintenance ends by the clock alone: nothing has to run for that. Its notice stays for as long as the node is down,
-because the grace of autopilot is counted from its end.
+Maintenance expires by the clock, without any worker running. Its notice is kept while the node is down, because
+autopilot's grace period starts when the maintenance ends.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Maintenance:
         """`now_ms` returns the Raft log's time, so that a clock jump expires no notices."""
         self._meta, self._clock, self._now_ms = meta, clock, now_ms
         self._recorded: set[Absence] = set()
-        """The absences that have run out, and whose end is in the history."""
+        """The expired absences whose end is already in the event history."""
 
     async def begin(self, nodes: Sequence[NodeRow], seconds: int, *, by: str, reason: str) -> None:
         """Starts maintenance on the nodes, replacing any current one. Raises InvalidArgument."""

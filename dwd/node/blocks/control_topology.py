@@ -36,7 +36,7 @@ class ControlTopology:
         return self._devices
 
     def layout(self) -> Layout:
-        """Return the layout in force. Raises Unavailable blocks.no_layout."""
+        """Returns the current layout. Raises Unavailable blocks.no_layout."""
         self._refresh()
         if self._newest is None:
             raise Unavailable(

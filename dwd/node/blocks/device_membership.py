@@ -35,7 +35,7 @@ COPY_WAITS_MS = 600_000
 
 
 class DeviceMembership:
-    """The worker "node.disks". `can_rebuild` tells whether the cluster can do without some devices."""
+    """The worker "node.disks". `can_rebuild` returns whether the given devices' data can be rebuilt elsewhere."""
 
     name = "node.disks"
     idle_seconds = 2.0
@@ -78,7 +78,7 @@ class DeviceMembership:
         for slot in self._opener.slots:
             try:
                 if slot.device is not None and slot.device.serves:
-                    await self._take_back(slot, slot.device)
+                    await self._readmit_device(slot, slot.device)
                 elif slot.is_empty and await self._may_format(slot):
                     allowed.append(slot)
                 await self._give_up_displaced(slot)
@@ -91,8 +91,8 @@ class DeviceMembership:
         self._has_decided |= not any(slot.is_empty for slot in allowed)
         return Progress.IDLE
 
-    async def _take_back(self, slot: DeviceDir, device: OwnDevice) -> None:
-        """Asks the cluster to use a device that it has given up, or that it knows on another node."""
+    async def _readmit_device(self, slot: DeviceDir, device: OwnDevice) -> None:
+        """Asks the cluster to readmit a device that it has marked as lost or retired, or lists on another node."""
         row = self._meta.view.topology().device(device.id)
         is_new = slot not in self._seen or self._seen[slot][0] is not device
         if row is not None and row.state is DeviceState.RETIRED and not self._is_excluded(slot):
@@ -162,7 +162,7 @@ class DeviceMembership:
         return not absent or await self._can_rebuild(absent)
 
     async def _give_up_displaced(self, slot: DeviceDir) -> None:
-        """Has the announcer mark the devices lost whose directory now contains another device."""
+        """Asks the announcer to mark a device as lost if another has taken its directory and it can be rebuilt."""
         entries = self._opener.known.entries
         for device in entries[slot.path].displaced if slot.path in entries else ():
             row = self._meta.view.topology().device(device)

@@ -17,7 +17,7 @@ from dwd.runtime.worker import Progress
 FIRST_DEVICE_SECONDS = 30.0
 """How long a start waits while no device is open."""
 NEXT_DEVICE_SECONDS = 3.0
-"""How long it then waits for each further one. The rest open in the background."""
+"""How long a start waits for each further device once one is open. The rest open in the background."""
 RETRY_STEPS_MAX = 6
 """The most polls between attempts to open a failing device. Each attempt starts a process."""
 HUNG_SECONDS = 60.0
@@ -71,7 +71,7 @@ class DeviceMonitor:
         return Progress.IDLE
 
     def check_soon(self, slot: DeviceDir, *, may_format: bool = False) -> asyncio.Task[DwError | None]:
-        """Returns the task that checks the directory. It starts one, with that permission, unless one is running."""
+        """Returns the task that checks the directory. If none is running, starts one that uses `may_format`."""
         running = self._under_way.get(slot)
         if running is None or running.done():
             slot.may_format = may_format

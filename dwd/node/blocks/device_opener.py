@@ -89,7 +89,7 @@ class DeviceOpener:
             )
 
     async def survey(self) -> None:
-        """Reads all markers at a start. Of two copies of a device, it chooses the one that was used last."""
+        """Reads all device markers at startup. If a device has two copies, the most recently used copy is chosen."""
         candidates: list[tuple[tuple[bool, bool], DeviceDir, Marker, Inspection]] = []
 
         async def read(slot: DeviceDir) -> None:

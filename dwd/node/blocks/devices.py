@@ -28,7 +28,7 @@ class KnownDevice:
     inner_path: str = ""
     """The directory's path within that file system. It is empty if unknown."""
     displaced: tuple[DeviceId, ...] = ()
-    """The devices that it held earlier, until they are found elsewhere or are lost."""
+    """The devices that the directory held earlier, until they are found elsewhere or marked as lost."""
     excluded: bool = False
     """The disk is known to be a clone of another node's device, or to be retired and not needed."""
 
@@ -67,13 +67,13 @@ class DeviceDir:
     """Devices that it held earlier and that can be rebuilt, until the cluster has marked them lost."""
     capacity_bytes: int = 0
     suspect: str = ""
-    """Why fragments that it should hold may be missing, until the cluster knows."""
+    """Why the device may be missing fragments. It is cleared once the cluster has been told."""
     content: Content = Content.UNKNOWN
     is_hung: bool = False
     may_format: bool = False
     """Allows the next attempt at opening to format the directory, if it is still empty."""
     has_old_token: bool = False
-    """The cluster knows that it was suspect, so its start token can be renewed."""
+    """True if the start token can now be renewed, because the cluster knows that fragments may be missing."""
     rejected: str = ""
     """Why the cluster does not use the device that is open here."""
 
@@ -94,7 +94,7 @@ class DeviceSet:
         return tuple(slot.device for slot in self.slots if slot.device is not None)
 
     def believe(self, device: DeviceId) -> None:
-        """Notes that the cluster has been told to recount a suspect device."""
+        """Clears a device's `suspect` state, after the cluster has been told to check its fragments."""
         for slot in self.slots:
             if slot.id == device and slot.suspect:
                 if self._starts is not None:

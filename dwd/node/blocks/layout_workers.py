@@ -1,12 +1,12 @@
 """Workers that create a new layout when the set of devices changes, and retire old layouts.
 
-Devices that are merely down stay in a layout: what they miss goes to others as hand-offs. Several that come or go
+Devices that are merely down stay in a layout: their writes are handed off to other devices. Several changes
 within a short time make one layout. If `layout.automatic` is off, it is only staged.
 
 A layout is retired in this order, so that no row ever refers to an unknown layout:
 1. the next one has been in force for a while, so writes that were placed before are answered or given up;
-2. every shard takes a fence: from then on no row may begin to name it;
-3. every shard, asked after that, names it in no row of a block, live or waiting for collection;
+2. every shard is fenced, so no row can start to reference the layout;
+3. every shard then confirms that no block row references it, whether live or awaiting collection;
 4. control marks it retired, and the devices raise their fences (`dwd.blocks.devices.fence`).
 """
 
@@ -75,7 +75,7 @@ class LayoutWorker:
         stale = staged is not None and previous is not None and staged.epoch <= previous.epoch
         if not wanted or (previous is not None and previous.devices == wanted):
             self._seen = None
-            return await self._drop() if stale else Progress.IDLE
+            return await self._drop_staged_layout() if stale else Progress.IDLE
         if previous is not None and not self._has_settled(wanted):
             return Progress.IDLE
         if not AUTOMATIC_LAYOUT.of(topology) and previous is not None:
@@ -118,7 +118,7 @@ class LayoutWorker:
         _log.info("layout staged: members changed, and an operator must apply it", epoch=layout.epoch)
         return Progress.BUSY
 
-    async def _drop(self) -> Progress:
+    async def _drop_staged_layout(self) -> Progress:
         await self._meta.control(DropStagedLayout(), deadline=self._make_deadline())
         return Progress.BUSY
 

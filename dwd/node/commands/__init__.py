@@ -1,1 +1,1 @@
-"""The verbs of the `dwd` command that `dwd.node.cli` does not define itself."""
+"""The subcommands of `dwd` that `dwd.node.cli` does not define itself."""

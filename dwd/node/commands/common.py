@@ -38,7 +38,7 @@ def seconds_option(least: int, meaning: str) -> Any:
 def refusing_bad_values() -> Iterator[None]:
     """Raises InvalidArgument for an argument that is not UTF-8, and for a path that can name no file.
 
-    Other errors of the system pass, because they may be a failure of the daemon.
+    Other OS errors propagate, because they may be a failure of the daemon.
     """
     try:
         yield

@@ -29,7 +29,7 @@ _RULES_OF_ERRORS = {
 
 
 def broken_rule(field: FieldInfo, error_type: str) -> tuple[str, str]:
-    """Returns the rule that an error of pydantic is about, and what it allows."""
+    """Returns the name of the rule that a pydantic error violates, and the values that the rule allows."""
     rules = tuple(rules_of(field))
     name = _RULES_OF_ERRORS.get(error_type, error_type)
     return next((rule for rule in rules if rule[0] == name), rules[0])

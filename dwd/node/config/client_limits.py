@@ -13,7 +13,7 @@ from dwd.runtime import resources
 
 S3_CONNECTIONS_MIN = 1_024
 S3_CONNECTIONS_MAX = 8_192
-"""Both are per process. One event loop cannot keep more transfers moving."""
+"""Both limits are per process. One event loop cannot sustain more concurrent transfers."""
 ADMIN_CONNECTIONS_MIN = 128
 ADMIN_CONNECTIONS_MAX = 4_096
 MEMORY_PER_S3_CONNECTION = 512 * KIB
@@ -62,7 +62,10 @@ def choose_worker_bytes(settings: Settings) -> int:
 
 
 def choose_shard_processes(settings: Settings) -> int:
-    """Returns one for every two gateway workers, within the memory that all other processes and SQL leave."""
+    """Returns the number of shard processes: one per two gateway workers.
+
+    It is limited by the memory left after all other processes and SQL.
+    """
     workers = settings.gateway.workers
     device_processes = len(settings.devices) if settings.blocks.device_processes else 0
     spare_bytes = max(0, resources.count_spare_bytes(workers, device_processes) - SQL_BYTES_MIN)

@@ -3,7 +3,7 @@
     store   databases (3 per writer, 2 per reader), open volumes, the log, channels and bulk sockets, and a reserve
     s3, admin, grpc, sql   connections: the configured limits, scaled down together if descriptors are short
 
-Limits that are left to the machine need only a base, and grow into the descriptors that remain.
+Limits that are not configured start from a base value, and grow into the descriptors that remain.
 
 Invariant: connections never use descriptors that the store may need, unless the limit is so low that they would get
 almost none. `short` reports that case.
@@ -23,7 +23,10 @@ READERS_A_GROUP = 3
 READ_GROUPS_MAX = 64
 """The same number as dwd.meta.store.databases.READERS_MAX."""
 FILES_A_DEVICE = 64 + 8
-"""Volumes open for reading (dwd.blocks.devices.volumes.open_files), the one written, the index, the lock."""
+"""The files per device: its cached volumes, the volume being written, the index and the lock.
+
+See `dwd.blocks.devices.volumes.open_files`.
+"""
 FILES_OF_LOG = 32
 FILES_OF_PROCESS = 192
 """Event loop, threads' pipes, logs, snapshots, and channels to some hundred nodes."""

@@ -43,7 +43,7 @@ class FormerName:
 
 
 def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:
-    """Gives the sections and keys of `tree` their present names, and yields each that had another."""
+    """Renames the deprecated sections and keys in `tree`, and yields each deprecated name found."""
     for renaming in OFFLINE.renamings:
         for former, now in renaming.names:
             holder, name = holder_of(tree, former)

@@ -75,14 +75,15 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     wrong = {fault.path.partition(" ")[0] for fault in faults}
     for fault, about in relations(settings):
         if not wrong.intersection(about):
-            faults.append(_from(fault, origins))
+            faults.append(_add_origin(fault, origins))
     return settings, former, faults
 
 
 def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
-    """Reads what a supervisor needs: where the node lives and listens, and how it logs. The rest stays at its defaults.
+    """Loads only the supervisor's settings: the node's name, directories, gRPC address and log format.
 
-    The file may be written for a later release, so only the daemon judges it. Raises as `load` does, for these keys.
+    All others keep their defaults. The file may target a later release, so only the daemon validates it fully. Raises
+    the same errors as `load`, for these keys.
     """
     whole, faults = ({}, []) if path is None else _parse(path)
     origins: dict[str, str] = {}
@@ -186,8 +187,8 @@ def _validate(tree: Tree, origins: Mapping[str, str]) -> tuple[Settings, list[Fa
     except ValidationError as error:
         for detail in error.errors(include_url=False, include_context=False):
             place = detail["loc"]
-            faults.append(_from(_build_value_fault(place, detail), origins))
-            _take_out(tree, place)
+            faults.append(_add_origin(_build_value_fault(place, detail), origins))
+            _remove_value(tree, place)
     try:
         return Settings.model_validate(tree), faults
     except ValidationError:
@@ -237,7 +238,7 @@ def is_secret(place: Place) -> bool:
     return False
 
 
-def _take_out(tree: Tree, place: Place) -> None:
+def _remove_value(tree: Tree, place: Place) -> None:
     """Removes the value at `place`. If it is in a list, removes the whole list, to avoid renumbering its rows."""
     holder = tree
     for depth, part in enumerate(place):
@@ -277,7 +278,7 @@ def _path(place: Place) -> str:
     return text
 
 
-def _from(fault: Fault, origins: Mapping[str, str]) -> Fault:
+def _add_origin(fault: Fault, origins: Mapping[str, str]) -> Fault:
     variable = origins.get(fault.path)
     if variable is None:
         return fault

@@ -142,7 +142,7 @@ def relations(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
 
 
 def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
-    """Yields the listeners that have the supervisor's address. A daemon that runs without one may use it."""
+    """Yields a fault for each listener on the supervisor's address. An unsupervised daemon may use that address."""
     grpc = settings.listen.grpc
     reserved = Address(host=grpc.host, port=grpc.port + SUPERVISOR_PORT_OFFSET)
     for name, address in settings.bound.items():

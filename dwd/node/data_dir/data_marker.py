@@ -1,4 +1,4 @@
-"""node.json: whose data a directory holds, and which active version that data has reached.
+"""Reads and writes node.json, which records a data directory's owner and active version.
 
     {"format": 1, "cluster_id": ..., "node_id": ..., "version": 17, "series": "1.0"}
 

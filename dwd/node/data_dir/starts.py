@@ -1,6 +1,6 @@
-"""Notices that a directory is an older copy of what this node last ran with: restored, rolled back, an old disk.
+"""Detects that a directory is older than the one this node last used, as after a restore or rollback.
 
-Each start writes a new token into the directory and, beside the identity, which token it must hold from then on. An
+Each start writes a new token into the directory and records the expected token in the identity directory. An
 older copy holds an older token. Its log lacks entries and votes that this node may have acknowledged, its devices
 lack fragments: the log is then distrusted as after a cut tail (dwd.raft.core.unverified_tail), the devices are
 recounted.

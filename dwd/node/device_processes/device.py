@@ -46,7 +46,7 @@ _REPLACED = metrics.counter(
 
 @frozen
 class ProcessSetup:
-    """What the processes of all devices share. `module` is what `python -m` runs, and `calls` what they may invoke."""
+    """The setup shared by all device processes. `python -m` runs `module`, and `calls` handles their requests."""
 
     module: Sequence[str]
     build: str
@@ -77,7 +77,7 @@ class _Child(ChildProcess):
 
 
 class DeviceProcess:
-    """Offers the part of `Device` that opens, checks and closes it."""
+    """A proxy with the methods of `Device` that open, check and close a device."""
 
     def __init__(self, config: ProcessConfig, setup: ProcessSetup) -> None:
         self.id, self.path, self.setup, self._config = config.marker.device, config.path, setup, config
@@ -101,8 +101,8 @@ class DeviceProcess:
         if child is not None and child.status.state is not DeviceState.CLOSED and self._responds:
             return child.status
         silent = supervisor.state is GatewayWorkerState.SILENT
-        fate = "does not respond" if silent else supervisor.last_end or "is not running"
-        return Status(state=DeviceState.FAILED, reason=self._poisoned or f"its process {fate}")
+        problem = "does not respond" if silent else supervisor.last_end or "is not running"
+        return Status(state=DeviceState.FAILED, reason=self._poisoned or f"its process {problem}")
 
     @property
     def state(self) -> DeviceState:

@@ -39,14 +39,14 @@ class ProcessFragments:
         return self._client.put(self._node, fragment, deadline=deadline)
 
     async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
-        async def outcome(fragment: PutFragment) -> DwError | None:
+        async def try_put(fragment: PutFragment) -> DwError | None:
             try:
                 await self.put(fragment, deadline=deadline)
             except DwError as error:
                 return error
             return None
 
-        return await asyncio.gather(*map(outcome, fragments))
+        return await asyncio.gather(*map(try_put, fragments))
 
     def get(
         self,

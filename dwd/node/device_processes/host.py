@@ -1,4 +1,4 @@
-"""Offers what `DeviceHost` does, for devices that each run in a process of their own.
+"""Implements the `DeviceHost` interface for devices that each run in their own process.
 
 The daemon still schedules their background work, one step at a time. So `dwctl worker` shows, paces and pauses it.
 """
@@ -89,7 +89,7 @@ class ProcessHost:
         await self._tasks.close()
 
     def pass_local(self, device: DeviceId, connection: socket.socket) -> None:
-        """Has the process of the device serve a stream of another process of this node. Raises Unavailable."""
+        """Passes a stream from another local process to the device's process. Raises Unavailable."""
         _ = process_of(self._processes, device).pass_on(connection, NewStream())
 
     async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:

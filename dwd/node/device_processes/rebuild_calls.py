@@ -24,7 +24,7 @@ class RebuildOptions:
 
 @frozen
 class RebuildCall:
-    """An order, its time limit, and the cluster as the daemon sees it now. Layouts are fetched when needed."""
+    """A rebuild request, its time limit, and the daemon's view of the cluster. Layouts are fetched on demand."""
 
     order: RebuildOrder
     seconds: float

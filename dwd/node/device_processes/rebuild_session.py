@@ -40,11 +40,11 @@ REPORTS_MAX = 200
 """Limits the size of a reply."""
 
 FetchLayout = Callable[[LayoutEpoch], Awaitable[bytes]]
-"""Returns an encoded layout, or nothing if the daemon does not know it."""
+"""Returns an encoded layout, or empty bytes if the daemon does not know it."""
 
 
 class RebuildSession:
-    """Holds the connections of a rebuild until `close`. `siblings` leads to the other devices of the node."""
+    """Holds a rebuild's connections until `close`. `siblings` is the socket for reaching the node's other devices."""
 
     def __init__(
         self, first_call: bytes, device: DeviceId, local: Fragments, siblings: socket, fetch: FetchLayout, clock: Clock

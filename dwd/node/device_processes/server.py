@@ -107,6 +107,7 @@ class DeviceServer:
         return await self._host.fragments.stats(recount=recount)
 
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
+        """Returns a page of the fragments after `after` whose blocks are older than `before`, with their owners."""
         return await self._host.fragments.aged(self._id, after, limit, before)
 
     async def raise_fence(self, epoch: LayoutEpoch) -> None:
@@ -163,11 +164,12 @@ class ShardServer:
         self.layout_of: Callable[[LayoutEpoch], Layout | None] = lambda _: None
 
     async def fetch_layout(self, epoch: LayoutEpoch) -> bytes:
-        """Returns the encoded layout, or nothing if it is unknown."""
+        """Returns the encoded layout, or empty bytes if it is unknown."""
         layout = self.layout_of(epoch)
         return b"" if layout is None else encode_layout(layout)
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]]) -> list[BlockId]:
+        """Returns the given blocks that still have a row. Raises Unavailable while the node is starting."""
         if self._purges.shards is None:
             raise Unavailable("blocks.starting", "this node is still starting")
         existing = await self._purges.shards.rows(blocks, deadline=self._clock.monotonic() + CALL_SECONDS)

@@ -52,7 +52,7 @@ class CounterReader:
         self.live = self.suspects_generation = 0
 
     def look(self) -> frozenset[Part] | None:
-        """Returns what changed since the last look, or None."""
+        """Returns the parts of the control state that changed since the last call, or None if no counter changed."""
         current = self._memory[:]
         if current == self._seen:
             return None

@@ -25,7 +25,7 @@ from dwd.runtime.tasks import Tasks
 
 _DEVICE_BYTES = 8
 PassLocal = Callable[[DeviceId, socket.socket], None]
-"""Has the process of a device serve a stream."""
+"""Passes a stream's socket to the device's process."""
 
 
 class LocalDialer(BulkDialer):
@@ -58,7 +58,7 @@ def open_local_socket(
         finally:
             carrier.cut()
 
-    def take() -> None:
+    def accept_stream() -> None:
         device, descriptors, *_ = socket.recv_fds(daemon_end, _DEVICE_BYTES, 1)
         for descriptor in descriptors:
             stream = socket.socket(fileno=descriptor)
@@ -69,7 +69,7 @@ def open_local_socket(
                 pass_on(DeviceId(int.from_bytes(device)), stream)
 
     with daemon_end, worker_end:
-        asyncio.get_running_loop().add_reader(daemon_end, take)
+        asyncio.get_running_loop().add_reader(daemon_end, accept_stream)
         try:
             yield worker_end
         finally:

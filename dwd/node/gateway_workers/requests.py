@@ -1,8 +1,8 @@
 """Reports a worker's requests to its daemon, so that only the daemon needs checks and observers.
 
-Requests for objects are summed by caller, bucket, action and outcome. Refusals stay single, for the audit log.
+Requests for objects are summed by caller, bucket, action and outcome. Refusals stay separate, for the audit log.
 
-Invariant: the daemon sees the reads and writes of a followed object in their order. Reading and then overwriting is a
+Invariant: the daemon sees the reads and writes of a tracked object in their order. Reading and then overwriting is a
 sign of ransomware, but writing and then verifying is not.
 """
 
@@ -44,7 +44,7 @@ _UNSEEN = counter(
 
 @dataclass(slots=True)
 class _Record:
-    """One request, or a sum with the `values` of its first request. Samples are in hex."""
+    """One request, or an aggregate that has the `values` of its first request. Samples are in hex."""
 
     values: tuple[object, ...]
     effect: Effect
@@ -67,13 +67,13 @@ class FinishedRequests:
         self._overwrites: Overwrites | None = None
         self._open_sums: dict[object, _Record] = {}
         self._effects: dict[str, Effect] = {}
-        """What the open sums have done to each followed key."""
+        """The effect, such as a read or write, that the open aggregates record for each tracked key."""
 
     def __bool__(self) -> bool:
         return bool(self._waiting)
 
     def follow(self, sampling_secret: bytes) -> None:
-        """Takes note of the daemon's `Middleware.sampling_secret`."""
+        """Sets the daemon's `Middleware.sampling_secret`, which selects the objects to track."""
         self._overwrites = Overwrites(sampling_secret) if sampling_secret else None
 
     def add(self, request: Request) -> None:

@@ -62,7 +62,7 @@ class NodeCertificate:
         self._clock = clock
         self._servers = [server]
         self._channels = channels
-        self._unwatch = (SECONDS_LEFT.watch(self._left), AUTHORITY_LEFT.watch(self._read_ca_seconds_left))
+        self._unwatch = (SECONDS_LEFT.watch(self._read_seconds_left), AUTHORITY_LEFT.watch(self._read_ca_seconds_left))
 
     def stop(self) -> None:
         for unwatch in self._unwatch:
@@ -93,14 +93,14 @@ class NodeCertificate:
         self.identity = await asyncio.to_thread(
             identities.renew, self._directory, present, certificate=certificate, key=key, clock=self._clock
         )
-        self._use(identities.certificate_life(present))
+        self._apply_credential(identities.certificate_life(present))
 
     async def trust(self, authorities: tuple[bytes, ...]) -> None:
         """Saves and applies the list of trusted CAs. Raises Corrupt or StorageFailed."""
         self.identity = await asyncio.to_thread(identities.trust, self._directory, self.identity, authorities)
-        self._use(identities.certificate_life(self.identity))
+        self._apply_credential(identities.certificate_life(self.identity))
 
-    def _use(self, before: Life) -> None:
+    def _apply_credential(self, before: Life) -> None:
         left = before.seconds_left(self._clock.unix_ms()) - LEAVE_EARLY_SECONDS
         for server in self._servers:
             server.renew(self.identity.credential)
@@ -108,7 +108,7 @@ class NodeCertificate:
             self.identity.credential, leave_seconds=max(CLOSE_GRACE_SECONDS, min(left, LEAVE_SECONDS_MAX))
         )
 
-    def _left(self) -> float:
+    def _read_seconds_left(self) -> float:
         return identities.certificate_life(self.identity).seconds_left(self._clock.unix_ms())
 
     def _read_ca_seconds_left(self) -> list[tuple[float, dict[str, str | int]]]:

@@ -87,11 +87,11 @@ class RotateKind:
         version = 1 + int(json.loads(job.plan.details)["from"])
         match job.step:
             case 0:
-                await self._make(job, version)
+                await self._create_key(job, version)
             case 1:
-                await self._wrap(job, version)
+                await self._rewrap_keys(job, version)
             case 2:
-                await self._wrap(job, version)  # what came while the step before ended
+                await self._rewrap_keys(job, version)  # what came while the step before ended
                 topology = await self._topology()
                 rings = self._encrypt_for_nodes(topology, self._ring.retired())
                 await _propose(job, RetireKeys(version=version, rings=rings))
@@ -102,7 +102,7 @@ class RotateKind:
         """Ensures that every key can be unwrapped with the new key alone."""
         version = 1 + int(json.loads(job.plan.details)["from"])
         await self._wait_for_keyring(job, lambda: self._ring.versions == (version,))
-        await self._wrap(job, version)
+        await self._rewrap_keys(job, version)
         await note_rotation(job, self._clock)
         job.conclude(
             f"all keys are wrapped with version {version}; older versions were removed from every node's keyring"
@@ -111,7 +111,7 @@ class RotateKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Leaves the old keys in the keyring. The next rotation retires them."""
 
-    async def _make(self, job: RunningJob, version: int) -> None:
+    async def _create_key(self, job: RunningJob, version: int) -> None:
         topology = await self._topology()
         present = _get_keyring_version(topology)
         if present == version:
@@ -124,7 +124,7 @@ class RotateKind:
         rings = self._encrypt_for_nodes(topology, self._ring.rotated())
         await _propose(job, RotateKeyring(version=version, rings=rings))
 
-    async def _wrap(self, job: RunningJob, version: int) -> None:
+    async def _rewrap_keys(self, job: RunningJob, version: int) -> None:
         await self._wait_for_keyring(job, lambda: self._ring.active_version == version)
         rewrapper, done = Rewrapper(self._ring), 0
         for kind in BoxKind:

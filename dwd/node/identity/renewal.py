@@ -1,10 +1,10 @@
-"""Renews this node's certificate in time, and trusts the authorities that control names.
+"""Renews this node's certificate before it expires, and trusts the CAs that the control group lists.
 
-A node signs its next certificate itself: every node holds the cluster's keys, with which the authority's key lies
-sealed in control, and a copy of control. So it is renewed without asking anybody, also while nobody answers.
+A node signs its next certificate itself. Its copy of the control state has the encrypted CA key, and its keyring
+decrypts that key. So renewal works even while no other node responds.
 
-Invariants: an authority is trusted before this node signs with it; it is trusted until this node's certificate is of
-another one and a fresh copy of control no longer names it; a clock known to be wrong dates no certificate.
+Invariants: a CA is trusted before this node signs with it. It stays trusted until this node's certificate has another
+issuer and fresh control state no longer lists it. No certificate is issued while the clock is known to be wrong.
 """
 
 from __future__ import annotations

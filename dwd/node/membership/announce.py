@@ -1,7 +1,7 @@
 """Keeps the control group's record of this node's addresses and devices up to date.
 
 A layout follows the devices that are members: the leader of control plans and applies a new one, by compare-and-swap,
-when a device comes or is given up. Devices that are merely down stay in it: what they miss goes to others as hand-offs.
+when a device is added or lost. Devices that are merely down stay in it, and their writes are handed off to others.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ class LocalDevice:
     failed: str
     given_up: tuple[DeviceId, ...] = ()
     missing: bool = False
-    """It has failed because its directory does not contain it."""
+    """True if the device has failed because it is absent from its directory."""
     hung: bool = False
     suspect: str = ""
     read_only: str = ""
-    """Why nothing can be written, while it can be read."""
+    """Why the device is read-only, or an empty string."""
     zone: str = ""
     rack: str = ""
     """`zone` and `rack` are set only if they differ from the node's."""

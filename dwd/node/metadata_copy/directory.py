@@ -70,7 +70,7 @@ class CopyDirectory:
         self._calls = DiskCalls()
 
     async def handle(self, request: Request) -> Reply:
-        """Raises DwError, also if the disk hangs."""
+        """Executes the request on its own thread. Raises DwError, including when the disk hangs."""
         if isinstance(request, Action) and not self._calls.is_idle():
             raise Busy("metadata_copy.timeout", "an earlier write has not finished")
         return await self._calls.run(partial(self._execute, request))
@@ -121,7 +121,7 @@ class CopyDirectory:
         write_manifest(self._files, self._device, manifest)
 
     def _sweep(self, keep: Collection[int]) -> None:
-        """Removes all other segments, once the manifest that no longer lists them is durable."""
+        """Removes the segments that are not in `keep`, once the manifest that omits them is durable."""
         names = self._files.list(self._path) if self._files.exists(self._path) else []
         if unused := [name for name in names if name.isdecimal() and int(name) not in keep]:
             self._prepare()

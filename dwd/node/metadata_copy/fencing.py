@@ -1,4 +1,4 @@
-"""Gives up the copies of a node whose cluster was recovered without it, so that it rejoins with an empty data_dir."""
+"""Discards a node's metadata copies if its cluster was recovered without it, so it rejoins with an empty data_dir."""
 
 from __future__ import annotations
 

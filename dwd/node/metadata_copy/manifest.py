@@ -88,7 +88,7 @@ class Manifest:
     """The control group's term and index, which order copies whatever the clock did."""
     nodes: tuple[NodeId, ...]
     devices: tuple[DeviceId, ...]
-    """The devices that could have taken a later copy."""
+    """The devices that may hold a newer copy."""
     superseded: bool
     """The node stopped keeping a copy, so this one and all older ones must not be restored."""
     node_files: bytes

@@ -83,7 +83,7 @@ class Rebuilder:
     def _finish_group(self, copy: GroupCopy, machine: StateMachine) -> LogWrite:
         position = machine.position()
         if machine.checkpoint() != copy.index:
-            raise _lacks_entries(copy)
+            raise _missing_entries_error(copy)
         term = Term(max(position.term, self._manifest.control_position[0]) + TERMS_SKIPPED)
         hard_state = HardState(term=term, vote=NO_REPLICA, commit=position.index)
         entries = _remove_other_members(copy, position, term)
@@ -115,11 +115,11 @@ def _apply_record(copy: GroupCopy, machine: StateMachine, record: bytes) -> None
     applied = machine.position().index
     if entries := [entry for entry in write.entries if applied < entry.index <= copy.index]:
         if entries[0].index != applied + 1:
-            raise _lacks_entries(copy)
+            raise _missing_entries_error(copy)
         machine.apply(entries)
         if applied // CHECKPOINT_ENTRIES != entries[-1].index // CHECKPOINT_ENTRIES:
             machine.checkpoint()
 
 
-def _lacks_entries(copy: GroupCopy) -> Corrupt:
+def _missing_entries_error(copy: GroupCopy) -> Corrupt:
     return Corrupt("metadata_copy.damaged", f"the copy lacks log entries of group {copy.group}")

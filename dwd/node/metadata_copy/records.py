@@ -25,7 +25,7 @@ from dwd.runtime.journal.scan import Gap, SegmentScan
 def encrypt_record(key: NodeKeyPair, segment: Segment, group: GroupId, content: bytes) -> Record:
     """Returns a record for the segment's next batch."""
     compressed = zstandard.ZstdCompressor(level=1).compress(content)
-    return group, encrypt_for(key.public, compressed, context=_bind(segment, segment.batches + 1, group))
+    return group, encrypt_for(key.public, compressed, context=_build_context(segment, segment.batches + 1, group))
 
 
 def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair) -> Iterator[Record]:
@@ -41,7 +41,7 @@ def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair)
                 for frame, box in zip(batch.head.frames, batch.payloads, strict=True):
                     if frame.kind != RECORD_KIND:
                         continue
-                    compressed = decrypt_box(key, bytes(box), context=_bind(segment, sequence, frame.group))
+                    compressed = decrypt_box(key, bytes(box), context=_build_context(segment, sequence, frame.group))
                     yield GroupId(frame.group), decompressor.decompress(compressed)
     except StorageFailed as error:
         raise Corrupt("metadata_copy.damaged", error.message) from error
@@ -49,5 +49,5 @@ def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair)
         raise Corrupt("metadata_copy.damaged", f"{path} is corrupt")
 
 
-def _bind(segment: Segment, sequence: int, group: int) -> bytes:
+def _build_context(segment: Segment, sequence: int, group: int) -> bytes:
     return b"metadata copy" + segment.journal + sequence.to_bytes(8) + group.to_bytes(8)

@@ -79,7 +79,7 @@ def restore_metadata(
     copies = _select_copies(manifests, warnings, key, needs_data=needs_data)
     device, manifest = next(iter(copies.items()))
     if needs_data:
-        warnings += _find_doubts(settings, files, manifest)
+        warnings += _list_staleness_risks(settings, files, manifest)
         warnings += [] if force else _find_later_writes(settings, device, OUTDATED_SECONDS)
     if warnings and needs_data and not force:
         message = f"the copy from {format_instant(manifest.unix_ms)} may be outdated: {'; '.join(warnings)}"
@@ -147,7 +147,7 @@ def _select_copies(
     return copies
 
 
-def _find_doubts(settings: Settings, files: Files, manifest: Manifest) -> list[str]:
+def _list_staleness_risks(settings: Settings, files: Files, manifest: Manifest) -> list[str]:
     read = partial(read_marker, files, cluster=manifest.cluster)
     markers, _ = ask_devices((device.path for device in settings.devices), read, CALL_SECONDS)
     missing = set(manifest.devices) - {marker.device for marker in markers.values()}

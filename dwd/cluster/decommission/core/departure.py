@@ -45,8 +45,10 @@ class Arrival:
 
 @frozen
 class Departure:
-    """`lines` are what the operator confirms, and are stable between calls. `estimates` change with client writes.
-    `refusals` and `shortages` (of space, with changing numbers) may be overridden; `blockers` may not.
+    """The predicted effects of a node leaving the cluster.
+
+    The operator confirms `lines`, which are stable between calls. `estimates` change with client writes. `refusals` and
+    `shortages` may be overridden, but `blockers` may not. `shortages` describe missing space, and their numbers change.
     """
 
     lines: tuple[str, ...]
@@ -119,7 +121,7 @@ def _substitute_devices(layout: Layout, gone: NodeId, arriving: Iterable[LayoutD
 
 
 class _CurrentTolerance:
-    """The current fault tolerance, without devices that are down: removing those costs nothing more."""
+    """The current fault tolerance. Devices that are down do not count, so removing them lowers nothing."""
 
     def __init__(self, facts: Facts, node: NodeId, *, dead: bool) -> None:
         placed = {device.device for device in facts.layout.devices} if facts.layout is not None else set()

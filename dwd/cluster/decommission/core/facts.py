@@ -84,7 +84,7 @@ class Facts:
         return tuple(view for view in self.devices if view.node == node)
 
     def failed_over(self) -> frozenset[NodeId]:
-        """Returns the nodes that are up, but may be switched off at any moment."""
+        """Returns the failed-over nodes that are still up. They may be shut down at any moment."""
         return self.up(absences(self.topology, AbsenceKind.FAILOVER))
 
     def up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:

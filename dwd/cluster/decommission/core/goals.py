@@ -41,7 +41,10 @@ def broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupCh
 
 
 def goals_lost(policies: Mapping[Policy, str], topology: Topology, before: Layout, after: Layout) -> Iterator[str]:
-    """Yields a sentence for each goal that one layout keeps and the next does not. `policies` name a bucket each."""
+    """Yields a sentence for each survival goal that `before` meets and `after` does not.
+
+    `policies` maps each policy to one of its buckets.
+    """
     for policy, bucket in policies.items():
         if policy.goal is Goal.NONE or _find_unsafe_scheme(policy, topology, None, before):
             continue

@@ -1,6 +1,6 @@
 """Proves that the rest of the cluster can carry on while some nodes are switched off.
 
-Nodes that were failed over before count as off, whether they are or not: they were told that they may be.
+Nodes that are already failed over count as off, because operators may shut them down at any time.
 
     proof                                    when it fails
     a node is left to serve clients          refused

@@ -17,7 +17,7 @@ MOVES_MAX = 64
 
 
 def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
-    """Returns the nodes that may be given leaderships. Those that were relieved are among them, as a last resort."""
+    """Returns the nodes that may lead groups. Nodes that recently handed over leadership count, as a last resort."""
     active = (row for row in topology.nodes if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP)
     return frozenset(row.node for row in active).difference(absences(topology, AbsenceKind.FAILOVER))
 
@@ -36,7 +36,7 @@ def successors(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, in
 
 
 def best_successors(group: GroupFacts, takers: Collection[NodeId]) -> tuple[NodeId, ...]:
-    """Returns the successors of the highest priority. Any other would pass the group on to one of them."""
+    """Returns the highest-priority successors. A lower-priority leader would just pass the group on to them."""
     priorities = successors(group, takers)
     return tuple(node for node, priority in priorities.items() if priority == max(priorities.values()))
 

@@ -1,1 +1,1 @@
-"""Decides about shards from what was measured. It does no I/O."""
+"""Decides from load measurements when to split, merge or move shards. It does no I/O."""

@@ -44,7 +44,7 @@ _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 
 @frozen
 class Situation:
-    """The cluster in one window. `shards` are in the order of keys; `job` names a live job of shards."""
+    """The cluster's state in one measurement window. `shards` are in key order; `job` names a live shard job."""
 
     now_ms: int
     topology: Topology
@@ -208,7 +208,7 @@ def _describe_blocking_job(proposal: Decision, state: Situation) -> str:
 
 
 def _inherit_seasons(former: Sequence[Watch], shard: ShardFacts) -> Seasons:
-    """Returns the seasons of the shard that held this one's first key before."""
+    """Returns the seasonal load patterns of the shard that previously held this shard's first key."""
     if not former:
         return Seasons()
     index = bisect_right(former, shard.start, key=lambda watch: watch.start) - 1

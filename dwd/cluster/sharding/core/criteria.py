@@ -51,7 +51,7 @@ def effective(chosen: Mode, nodes: int) -> Mode:
 
 
 def picked_for(mode: Mode) -> str:
-    """Returns the numbers of nodes for which the intelligent mode picks this one, such as "2-9"; or nothing."""
+    """Returns the cluster sizes at which the intelligent mode selects `mode`, such as "2-9", or an empty string."""
     least = FROM_NODES.get(mode)
     if least is None:
         return ""

@@ -40,7 +40,7 @@ NO_LOAD = Load()
 
 @frozen
 class Leadership:
-    """What only a leader reports."""
+    """The shard statistics that only the leader reports."""
 
     term: int
     members: Configuration
@@ -61,7 +61,7 @@ class Report:
 
 @frozen
 class ShardFacts:
-    """A shard as a whole. Where no leader has answered, `leader` is 0 and members, size and writes are unknown."""
+    """The combined state of a shard. If no leader answered, `leader` is 0 and members, size and writes are unknown."""
 
     group: GroupId
     start: bytes

@@ -43,7 +43,7 @@ class Seasons:
     weekly: tuple[float, ...] = (0.0,) * HOURS_A_WEEK
 
     def expected(self, slot: int) -> float | None:
-        """Returns the load to expect in a quarter of an hour, counted from 1970; None where it was never seen."""
+        """Returns the expected load in a 15-minute slot since the Unix epoch, or None if there is no data for it."""
         daily = self.daily[slot % SLOTS_A_DAY]
         if self.base is None or daily is None:
             return None
@@ -70,7 +70,7 @@ class Seasons:
         return any(self.daily)
 
     def for_other_shard(self) -> Seasons:
-        """Returns the same shapes for a shard that has another share of the load."""
+        """Returns the same patterns without the base level, for a shard with a different share of the load."""
         return replace(self, base=None)
 
 

@@ -15,14 +15,14 @@ from dwd.meta.core.load_sketch import HOT_KEYS, LoadSketch
 from dwd.meta.core.shard.ranges import LAST
 
 SAMPLES_MIN = 30
-"""Fewer requests than this say nothing about where the load lies."""
+"""The minimum number of sampled requests for estimating how the load is distributed."""
 SINGLE_KEY_SHARE = 2 / 3
 """A key with this share of the load counts as a single hot key."""
 SIDE_SHARE_MIN = 0.1
 """A split is useless if it leaves less than this share of the load on one side."""
 
 Sample = tuple[tuple[bytes, float], ...]
-"""Keys, each with the operations a second that it stands for."""
+"""Sampled keys, each with the operations per second that it represents."""
 
 
 @frozen
@@ -36,13 +36,13 @@ class HotKey:
 
 @frozen
 class KeyLoad:
-    """The keys of the last one to two windows. `earlier` is the sample of the window before them."""
+    """The load by key over the last one to two windows. `earlier` is the key sample of the preceding window."""
 
     operations: float = 0.0
     hot: tuple[HotKey, ...] = ()
     """The hottest key comes first."""
     unlisted: float = 0.0
-    """No other key had more operations a second than this."""
+    """An upper bound on the operations per second of any key that is not in `hot`."""
     sample: Sample = ()
     earlier: Sample = ()
 
@@ -85,7 +85,10 @@ def key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, ear
 
 
 def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
-    """Adds up what replicas saw, and keeps the HOT_KEYS hottest. A part that lacks a key adds its bound as error."""
+    """Sums the replicas' key loads, and keeps the HOT_KEYS hottest keys.
+
+    A replica that does not list a key contributes its `unlisted` bound, which also counts as error.
+    """
     unlisted = sum(part.unlisted for part in parts)
     totals: defaultdict[bytes, list[float]] = defaultdict(lambda: [unlisted, unlisted])
     for part in parts:
@@ -106,7 +109,10 @@ def summed(parts: Sequence[KeyLoad]) -> KeyLoad:
 
 
 def load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> Median:
-    """Finds the key within a shard's bounds that divides its load most evenly. Below a `trickle` it is idle."""
+    """Finds the key within a shard's bounds that divides its load most evenly.
+
+    The shard counts as idle below `trickle` operations per second.
+    """
     sample, earlier = (
         tuple(entry for entry in drawn if start <= entry[0] < end) for drawn in (load.sample, load.earlier)
     )
@@ -126,7 +132,7 @@ def load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float) -> M
 
 
 def key_text(key: bytes) -> str:
-    """Returns "BUCKET/KEY", with control characters escaped. The open ends of all keys are empty."""
+    """Returns "BUCKET/KEY", with control characters escaped. Both ends of the key space give an empty string."""
     if key == LAST:
         return ""
     text = key.replace(b"\0", b"/", 1).decode(errors="backslashreplace")

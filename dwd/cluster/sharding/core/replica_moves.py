@@ -25,7 +25,7 @@ from dwd.meta.core.membership import pin_of, wanted
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
 RELIEF = 0.8
-"""A move for load leaves its target below this share of what the source carries now."""
+"""After a move for load, the target's load is at most this share of the source's current load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
 """These two bound the search in a large cluster."""
@@ -75,7 +75,7 @@ def next_move(
 
 
 def best_target(topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId) -> NodeId | None:
-    """Returns the emptiest node that could take over a replica, if possible one on which the cluster leaves it."""
+    """Returns the emptiest node that could take the replica, preferring nodes that automatic placement would keep."""
     takers = sorted(_Nodes(topology, shards).takers, key=lambda taker: (taker.replicas, taker.node))
     off = absences(topology, AbsenceKind.FAILOVER)
     free = [taker.node for taker in takers if taker.node not in off and shard.members.on_node(taker.node) is None]
@@ -125,7 +125,7 @@ class _Nodes:
         return settled and all(node in self._domains for node in voters)
 
     def suits(self, move: Move) -> bool:
-        """Makes the cheap checks, which spare most calls of `would_stay`."""
+        """Returns whether the move passes the cheap checks, which avoid most calls to `would_stay`."""
         shard, source, target = move.shard, move.source.node, move.target.node
         priorities = {member.node: member.priority for member in shard.members.members}
         if target in priorities or priorities[source] == max(priorities.values()) > min(priorities.values()):
@@ -147,7 +147,7 @@ class _Nodes:
                     yield Move(shard=shard, source=source, target=target, fills=True)
 
     def reliefs(self, targets: Sequence[Holding], busy: float) -> Iterator[Move]:
-        """Yields moves from busy nodes to calm ones that have no more replicas."""
+        """Yields moves from busy nodes to lightly loaded nodes whose replica count is no higher."""
         calmest = self._limit_per_zone(sorted(targets, key=lambda item: (item.operations, item.node)))
         sources = (item for item in self.takers if item.operations >= busy)
         for source in self._limit_per_zone(sorted(sources, key=lambda item: (-item.operations, item.node))):

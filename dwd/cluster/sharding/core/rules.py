@@ -105,7 +105,7 @@ _LOAD, _SIZE = range(3), range(3, 5)
 
 @frozen
 class Pressure:
-    """The measure that stands nearest to its limit, or furthest past it. `share` is 1.0 at the limit."""
+    """The metric that is highest relative to its limit. `share` is 1.0 at the limit."""
 
     share: float
     measure: int
@@ -147,11 +147,11 @@ class Rules:
         return self.thresholds[0] * TRICKLE_SHARE
 
     def load_pressure(self, *shards: ShardFacts) -> Pressure:
-        """Returns how near the shards together are to being too busy."""
+        """Returns the shards' combined load relative to the split limits."""
         return self._compute_pressure(_LOAD, shards)
 
     def size_pressure(self, *shards: ShardFacts) -> Pressure:
-        """Returns how near the shards together are to being too large."""
+        """Returns the shards' combined size relative to the split limits."""
         return self._compute_pressure(_SIZE, shards)
 
     def pressure(self, *shards: ShardFacts) -> Pressure:

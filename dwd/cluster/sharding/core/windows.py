@@ -1,7 +1,7 @@
-"""Smooths what one replica counts: an exponentially weighted moving average (EWMA) over windows.
+"""Smooths one replica's counters with an exponentially weighted moving average (EWMA) over windows.
 
-Counts and seconds fade alike, and a rate is their quotient. So a young replica shows its true rate at once, and the
-window that is still running counts as far as it has come.
+Counts and elapsed seconds decay equally, and a rate is their quotient. So a new replica shows its true rate at once,
+and the current window counts in proportion to its elapsed time.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class _Window:
 
 
 class Windows:
-    """The load of one replica. Times are monotonic seconds; `length` is that of a window."""
+    """The load of one replica. Times are monotonic seconds, and `length` is the duration of a window."""
 
     def __init__(self, now: float) -> None:
         self._began = now
@@ -52,7 +52,7 @@ class Windows:
         return Load(reads=reads, writes=writes, log_bytes=log_bytes, processor=reading + writing)
 
     def keys(self, now: float, *, with_writes: bool) -> KeyLoad:
-        """Returns the keys of the last window and the running one."""
+        """Returns the load by key over the previous and the current window."""
         seconds = max(self._last.seconds + now - self._began, SECONDS_MIN)
         windows = (self._running, self._last.traffic, self._earlier.traffic)
         kinds = [

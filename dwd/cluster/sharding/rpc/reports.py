@@ -24,6 +24,7 @@ class GrpcReporters:
         self._node, self._gauges, self._channels = node, gauges, channels
 
     async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
+        """Fetches a node's reports on these shards, with the load by key if `keys` is set."""
         if node == self._node:
             return await self._gauges.tell(groups, keys=keys)
         stub = shards_pb2_grpc.ShardsStub(self._channels.to(node))

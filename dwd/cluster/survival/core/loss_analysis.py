@@ -28,10 +28,10 @@ from dwd.raft.core.types import MemberRole
 
 @frozen
 class Cost:
-    """What would be left after a loss.
+    """The redundancy that would remain after a loss.
 
     `fragments_spare` is how many more fragments the worst block could lose, and `votes_spare` how many more voters the
-    worst group could. Each is negative where that is too late, and None where there is no block or no group.
+    worst group could lose. Each is negative if too many are already lost, and None if there is no block or no group.
     """
 
     fragments_spare: int | None
@@ -44,7 +44,7 @@ class Cost:
 
 @dataclass(slots=True, kw_only=True)
 class _Votes:
-    """By domain: the fewest votes that a group with a voter there would have to spare, and the groups that stop."""
+    """For the loss of each domain: the fewest spare votes of any affected group, and the groups that lose quorum."""
 
     spare: dict[Hashable, int] = field(default_factory=dict)
     stopped: dict[Hashable, list[GroupId]] = field(default_factory=dict)
@@ -53,7 +53,7 @@ class _Votes:
 class LossAnalysis:
     """Analyzes one snapshot, and caches each result.
 
-    The nodes in `without` are assumed down. With `mended`, all that is down and not given up is assumed to be back.
+    The nodes in `without` are assumed down. With `mended`, everything that is down but not lost is assumed up.
     """
 
     def __init__(self, picture: SurvivalSnapshot, *, without: Collection[NodeId] = (), mended: bool = False) -> None:
@@ -109,7 +109,7 @@ class LossAnalysis:
         return None
 
     def fatal_to_groups(self, level: Goal) -> Mapping[GroupId, Hashable]:
-        """Returns the groups that have a quorum now and would lose it with one domain, each with such a domain."""
+        """Maps each group whose quorum depends on a single domain to such a domain. Omits groups without a quorum."""
         return {group: domain for domain, groups in self._get_votes(level).stopped.items() for group in groups}
 
     def named(self, level: Goal, domain: Hashable) -> str:

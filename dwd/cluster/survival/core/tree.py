@@ -43,7 +43,7 @@ class Branch:
 
 
 def tree_of(picture: SurvivalSnapshot) -> Branch:
-    """Returns the region. A zone in which no node names a rack has its nodes as children."""
+    """Builds the region's tree of failure domains. A zone without named racks has its nodes as children."""
     topology = picture.topology
     builder = _TreeBuilder(picture)
     zones = [builder.zone(name, rows) for name, rows in _group_by(topology.nodes, lambda row: row.domain.zone)]

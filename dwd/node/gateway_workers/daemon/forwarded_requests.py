@@ -93,7 +93,7 @@ class _Request:
         self.fed = asyncio.Queue[bytes | DwError](1)
         self._steps = asyncio.Queue[bytes | Exception](1)
         self._wanted = asyncio.Event()
-        """Is set while the worker has asked for a step that is not queued yet."""
+        """Set while the worker waits for a step that is not queued yet."""
         self.pace: DownloadPace | None = None
 
     async def run(self, server: S3Server, passed: Forwarded) -> None:

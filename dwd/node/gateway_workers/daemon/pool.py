@@ -51,11 +51,11 @@ class WorkerPool:
     async def serving(
         self, server: S3Server, sockets: list[socket.socket], handler: WorkerRpcHandler
     ) -> AsyncIterator[None]:
-        """Starts the server and the workers, and drains the workers at the end. Each has one copy of the sockets."""
+        """Starts the server and the workers, and drains the workers on exit. Each worker gets its own sockets."""
         node_context, limits = self._context, self._context.settings.gateway
         listener, stopping = server.start_on(sockets), False
 
-        def changed() -> None:
+        def on_worker_change() -> None:
             if not stopping:
                 for worker, own in self._workers.items():
                     (listener.give_back if worker.state is GatewayWorkerState.SERVING else listener.take)(own)
@@ -78,7 +78,9 @@ class WorkerPool:
                     node_context.clock,
                     rounds,
                 )
-                worker = WorkerProcess(number, start, limits, changed, clock=node_context.clock, tasks=heartbeats)
+                worker = WorkerProcess(
+                    number, start, limits, on_worker_change, clock=node_context.clock, tasks=heartbeats
+                )
                 self._workers[worker], worker.on_crash = own, self._note_crash
                 stack.callback(self._metadata.client.view.watch(worker.wake, frozenset({Part.TOPOLOGY})))
                 stack.callback(handler.watch_routes(worker.wake))

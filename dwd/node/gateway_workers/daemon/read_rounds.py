@@ -28,7 +28,7 @@ class RoundServer:
     def __init__(self, run_round: Callable[[IpcCall], Awaitable[bytes]], clock: Clock, tasks: Tasks) -> None:
         self._run_round, self._clock, self._tasks = run_round, clock, tasks
         self._waiting: dict[GroupId, list[SocketCarrier]] = {}
-        """For each shard that has a round under way, the workers that need the next."""
+        """For each shard with a round in progress, the workers that wait for the next round."""
 
     async def serve(self, worker: SocketCarrier) -> None:
         """Takes the requests of one worker until it exits."""

@@ -43,12 +43,15 @@ class Forwarder:
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
 
     def suspects(self, request: Request) -> bool:
+        """Returns whether the request comes from a suspected caller or network."""
         return bool(self.suspected) and is_suspect(request, self.suspected)
 
     async def keep_rate(self, caller: str) -> None:
+        """Checks the caller against the node's rate limit. Raises Busy if it is exceeded."""
         await self._rate_checks.check(caller)
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        """Forwards the request to the daemon, and returns the daemon's reply."""
         with tracing.span("gateway.pass_on") as span:
             answer = self._answer(Forwarded(target, headers, record, traced=span is not None), body)
             reply, streams, spans = decode_head(b"".join(await anext(answer)), record)

@@ -100,7 +100,10 @@ class Gateway:
         self._idle_heartbeats = 0
 
     async def open(self, stack: AsyncExitStack) -> Handlers:
-        """Builds the server. Returns what the daemon may call. Raises InvalidArgument node.bad_certificate."""
+        """Builds the server, and returns the handlers for the daemon's calls.
+
+        Raises InvalidArgument node.bad_certificate.
+        """
         process, meta, settings = self._process, self._meta, self._process.settings
         sync = KeyringSync(identity=process.identity, ring=process.keyring, keep_at=None, view=meta.view)
         stack.callback(meta.view.watch(sync.refresh))
@@ -144,7 +147,7 @@ class Gateway:
     def leave(self) -> None:
         """Asks the daemon, in the next heartbeat reply, to drain and replace this worker."""
         self._leaving = True
-        self._end_rest()
+        self._end_idle_state()
 
     def address(self, node_id: NodeId) -> str:
         if node_id not in self._news.addresses:
@@ -152,10 +155,10 @@ class Gateway:
         return self._news.addresses[node_id]
 
     def _admit(self) -> Admission:
-        self._end_rest()
+        self._end_idle_state()
         return self._listener_state.admission()
 
-    def _end_rest(self) -> None:
+    def _end_idle_state(self) -> None:
         if self._idle_heartbeats >= IDLE_HEARTBEATS:
             with suppress(DwError):  # the worker is stopping
                 _ = self._tasks.spawn(self._line.call(Verb.WAKE), name="wake")

@@ -37,12 +37,12 @@ A = TypeVar("A")
 
 
 class DaemonPeer:
-    """Implements `dwd.meta.peers.Peers`: whichever node is meant, the daemon finds the right one."""
+    """Implements `dwd.meta.peers.Peers`. It ignores the target node, because the daemon routes each call."""
 
     def __init__(
         self, line: IpcClient, board: CounterReader, databases: GuestDatabases, tasks: Tasks | None = None
     ) -> None:
-        """With `tasks` it sends commands in batches, so its caller has to check them (`dwd.meta.admission`)."""
+        """With `tasks`, commands are sent in batches, so the caller must validate them (`dwd.meta.admission`)."""
         self._batcher = None if tasks is None else ProposalBatcher(self._route, tasks)
         self._line, self._counters, self._databases = line, board, databases
 
@@ -53,7 +53,7 @@ class DaemonPeer:
             self._databases.changed(parts)
 
     async def call(self, verb: Verb, group: GroupId, payload: bytes = b"", *, deadline: float | None = None) -> bytes:
-        """Calls the daemon and catches up, because an answer may need keys or layouts that came just before it."""
+        """Calls the daemon, then refreshes the control state, because the reply may depend on new keys or layouts."""
         answer = await self._line.call(verb, group, payload, deadline=deadline)
         self.catch_up()
         return answer
@@ -75,11 +75,11 @@ class DaemonPeer:
         return result
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
-        """Does nothing, since the daemon stays the one to ask."""
+        """Does nothing, because all calls go to the daemon."""
 
 
 class ConsensusProxy:
-    """Implements `dwd.meta.local.Consensus` for a process that takes no part in it."""
+    """Implements `dwd.meta.local.Consensus` for a process that is not a Raft member."""
 
     def __init__(self, node: NodeId, daemon: DaemonPeer, databases: GuestDatabases, tasks: Tasks) -> None:
         self._node, self._daemon, self._databases, self._tasks = node, daemon, databases, tasks

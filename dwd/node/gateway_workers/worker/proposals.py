@@ -1,4 +1,4 @@
-"""Hands a worker's encoded commands to the daemon in batches, so that the daemon's cost grows with rounds.
+"""Sends a worker's encoded commands to the daemon in batches, so the daemon's cost is per batch.
 
 A command leaves at once if its group has no batch in flight. Otherwise it gathers with others until a batch is
 answered, its own is full, or GATHER_SECONDS have passed.
@@ -6,7 +6,7 @@ answered, its own is full, or GATHER_SECONDS have passed.
 Invariants:
 * each command keeps its own session sequence, so a batch that is sent again repeats none of them;
 * a batch has the earliest deadline of its commands, and each caller's router retries its own command;
-* a command whose caller has left before its batch does is not sent.
+* a command is dropped if its caller cancels before the batch is sent.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dwd.runtime.tasks import Tasks
 
 GATHER_SECONDS = 0.1
 BATCH_BYTES = 256 * KIB
-"""A batch leaves once it holds this much. A larger command must be sent alone."""
+"""A batch is sent once it has this many bytes. A larger command must be sent alone."""
 DEADLINE_SPREAD_SECONDS = 1.0
 """Commands whose deadlines lie further apart do not share a batch."""
 

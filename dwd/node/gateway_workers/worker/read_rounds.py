@@ -1,4 +1,4 @@
-"""Batches a worker's reads of shards, so that the daemon sees rounds and no single reads.
+"""Batches a worker's shard reads, so that the daemon handles one ReadIndex request per batch.
 
 The reads that arrive while a shard's request is under way share the next. No read waits for a timer.
 

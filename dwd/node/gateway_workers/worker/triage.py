@@ -1,7 +1,7 @@
-"""Decides which requests a worker carries out itself: the frequent ones that need no other region and no backup.
+"""Decides which requests a worker handles itself: frequent operations that need no other region or backup.
 
-Invariant: where a bucket changes after this decision, the request meets a port that is not plugged in and is told to
-try again. It is never answered at a weaker level.
+Invariant: if a bucket changes after this decision, the request needs a component that the worker lacks, and the client
+is told to retry. It is never served at a weaker consistency level.
 """
 
 from __future__ import annotations
@@ -83,6 +83,7 @@ class Triage:
         return level > (Audit.WRITES if effect in _READ_EFFECTS else Audit.OFF) or is_guarded(self._view, bucket)
 
     def are_running(self) -> bool:
+        """Returns whether any restore job is live."""
         jobs = self._view.live_jobs()
         return bool(jobs) and any(job.kind == RESTORE for job in jobs)
 
@@ -90,9 +91,11 @@ class Triage:
         raise Unavailable("restore.not_here_yet", "a restore has just started", hint="retry the request")
 
     async def cover(self, *_: object, **__: object) -> bool:
+        """Returns whether a restore is running or unfinished."""
         return self.are_running() or self._view.has_records(ATTEMPT_KIND)
 
     async def unplaced(self, *_: object, **__: object) -> None:
+        """Raises Unavailable while a restore is running or unfinished."""
         if await self.cover():
             await self.find()
 
