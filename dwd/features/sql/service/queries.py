@@ -2,7 +2,7 @@
 
     confirm the caller -> middleware -> delay after failures -> a slot -> the engine -> record
 
-Invariants: every query is recorded once, in the audit log and the history, before its API learns how it ended. Nothing
+Invariants: every query is recorded once, in the audit log and the history, before the API gets its outcome. Nothing
 that is recorded holds a literal of its text or the value of a parameter.
 """
 
@@ -48,7 +48,7 @@ T = TypeVar("T")
 
 ACTION = "sql:Query"
 LOOK_SECONDS = 1.0
-"""How often the caller, the time and the settings of a query are checked."""
+"""The interval between rechecks of a running query's credential, deadline and settings."""
 HISTORY_MAX = 1_000
 INJECTION_WEIGHT = 4
 """A query rejected as SQL injection counts as this many failures."""
@@ -89,7 +89,7 @@ class QueryService:
         self._penalties, self._unsent = Penalties(), UnsentRows(clock)
         self._open: dict[OpenQuery, asyncio.Task[None]] = {}
         self.history: deque[Entry] = deque(maxlen=HISTORY_MAX)
-        """The queries that have ended last."""
+        """The most recently finished queries."""
 
     @asynccontextmanager
     async def run(self, requester: Requester, statement: Statement) -> AsyncIterator[AsyncIterator[Part]]:
@@ -119,28 +119,28 @@ class QueryService:
 
         A separate task holds each part, and the handler holds one message at a time. Raises Busy on eviction.
         """
-        handed = asyncio.Queue[tuple[T] | Exception | None]()
+        outbox = asyncio.Queue[tuple[T] | Exception | None]()
 
-        async def take() -> None:
+        async def produce() -> None:
             try:
                 async with self.run(requester, statement) as parts:
                     async for part in parts:
                         for message in split(part):
-                            handed.put_nowait((message,))
-                            await handed.join()
-                handed.put_nowait(None)
+                            outbox.put_nowait((message,))
+                            await outbox.join()
+                outbox.put_nowait(None)
             except asyncio.CancelledError as cause:
-                handed.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
+                outbox.put_nowait(Failure.BUSY.error(EVICTED) if EVICTED in cause.args else stopping())
             except Exception as error:  # noqa: BLE001 - the handler raises it
-                handed.put_nowait(_to_client_error(error, requester.request.id).with_traceback(None))
+                outbox.put_nowait(_to_client_error(error, requester.request.id).with_traceback(None))
 
-        task = self._tasks.spawn(take(), name="rows")
+        task = self._tasks.spawn(produce(), name="rows")
         try:
-            while (item := await handed.get()) is not None:
+            while (item := await outbox.get()) is not None:
                 if isinstance(item, Exception):
                     raise item
                 yield item[0]
-                handed.task_done()
+                outbox.task_done()
         finally:
             task.cancel()
             await asyncio.wait({task})
@@ -155,7 +155,7 @@ class QueryService:
         return [(running, {"state": State.RUNNING.value}), (len(self._open) - running, {"state": State.WAITING.value})]
 
     async def cancel(self, query: str, *, user: str = "") -> Entry | None:
-        """Ends the query of this id, and returns it. With `user`, it has to be theirs."""
+        """Cancels the query with this id and returns its entry, or None. If `user` is given, it must own the query."""
         for run, task in self._open.items():
             if run.entry.id == query and user in {"", run.entry.user}:
                 run.stop(Failure.CANCELLED.error("the query was cancelled"))
@@ -169,7 +169,7 @@ class QueryService:
         try:
             async with run.stoppable():
                 outcome = await self._answer(run)
-        except Exception as error:  # noqa: BLE001 - whatever it is, this asker gets an answer and others go on
+        except Exception as error:  # noqa: BLE001 - any error must reach this caller and spare the others
             outcome = _to_client_error(error, run.entry.id)
         finally:
             del self._open[run]

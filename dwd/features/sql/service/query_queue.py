@@ -27,7 +27,7 @@ class QueryQueue:
         self._sizes = sizes
         self._held = Counter[str]()
         self._queues: dict[str, deque[asyncio.Event]] = {}
-        """Each user's waiting queries. Whoever had a turn last comes last."""
+        """Each user's waiting queries. The most recently served user comes last."""
 
     @property
     def running(self) -> int:

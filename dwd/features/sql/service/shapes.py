@@ -21,7 +21,7 @@ _STATEMENT = re.compile(
     r")(?=[ (*/;]|$)",
     re.IGNORECASE,
 )
-"""How the shape of a statement of SQL begins."""
+"""Matches the leading keyword of a redacted SQL statement."""
 
 
 def shape_of(text: str, *, parsed: bool) -> str:

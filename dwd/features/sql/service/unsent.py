@@ -43,7 +43,7 @@ class UnsentRows:
         self._clock = clock
         self._bytes = Counter[str]()
         self._held: list[_Held] = []
-        """The oldest comes first."""
+        """The unsent batches, oldest first."""
 
     async def parts_of(self, query: OpenQuery) -> AsyncGenerator[Part, None]:
         """Yields the parts of a query. It stops the query with Busy where there is no room for a batch."""

@@ -1,9 +1,9 @@
-"""Charges each user for the queries and bytes of each day, on all nodes together.
+"""Accounts for each user's daily queries and scanned bytes across all nodes.
 
-Each run of a daemon keeps one record a day in control, named "DAY/RUN", and nobody else writes it. It holds totals,
-so writing it twice does no harm. A user's charge is the sum over all records of the day.
+Each run of a daemon keeps one record a day in the control group, named "DAY/RUN", and nobody else writes it. The record
+holds totals, so writing it twice does no harm. A user's charge is the sum over all records of the day.
 
-Hazard: a node learns of the others' charges up to SAVE_SECONDS late, and a crash loses that much of its own.
+Hazard: a node learns of other nodes' charges up to SAVE_SECONDS late, and a crash loses that much of its own.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SAVE_SECONDS = 10.0
 DAYS_KEPT = 31
 USERS_MAX = 2_000
 OTHERS = "others"
-"""Beyond USERS_MAX users in a day, a node charges the further ones together under this name."""
+"""The shared account for the users beyond the first USERS_MAX that a node sees in a day."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -82,7 +82,7 @@ class Usage:
         return self._elsewhere[user] + users.get(_choose_account(users, user), Charge()).scanned_bytes
 
     async def report(self, days: int) -> dict[tuple[str, str], Charge]:
-        """Returns the charges of the last days, by day and user. Raises what reading control raises."""
+        """Returns the charges of the last `days` days, by day and user. Raises the errors of a control group read."""
         sums = defaultdict[tuple[str, str], Charge](Charge)
         for day in map(self._format_day, range(min(days, DAYS_KEPT))):
             saved = [record async for record in self._records.each(f"{day}/")]
@@ -106,7 +106,7 @@ class Usage:
         return Progress.IDLE
 
     async def save(self) -> None:
-        """Writes the days that have changed. Raises what proposing raises, and then tries them again next time."""
+        """Saves the days that have changed. If a proposal fails, raises its error and retries that day next time."""
         for day in sorted(self._unsaved):
             self._unsaved.discard(day)
             try:

@@ -1,4 +1,4 @@
 """Makes the rows of the system tables in the daemon. See docs/design/sql.md.
 
-Invariant: where a right or a node is missing, the query fails. No row and no value is left out in silence.
+Invariant: if a permission or a node is missing, the query fails. No row or value is silently omitted.
 """

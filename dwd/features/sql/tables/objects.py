@@ -31,8 +31,8 @@ from dwd.runtime.turns import in_turns
 
 FIRST_PAGE_ROWS = 1_024
 _FACTS = {fact.name.lower(): fact for fact in ObjectFact} | {"encryption": ObjectFact.SEALING}
-_JUDGED_BY = (ObjectFact.KEY, ObjectFact.VERSION, ObjectFact.HEADERS)
-_OF_HEAD = ("content_type", "metadata", "checksum", "encryption")
+_AUTHORIZATION_FACTS = (ObjectFact.KEY, ObjectFact.VERSION, ObjectFact.HEADERS)
+_HEAD_COLUMNS = ("content_type", "metadata", "checksum", "encryption")
 _ACTIONS = {Right.HEAD_OBJECTS: Action.GET_OBJECT, Right.READ_TAGS: Action.GET_OBJECT_TAGGING}
 _MODES: Mapping[bytes, EncryptionMode] = {
     b"": EncryptionMode.NONE,
@@ -53,7 +53,7 @@ class ObjectScan:
         self._versions = scan.table == OBJECT_VERSIONS.name
         self._facts = tuple(_FACTS[column] for column in scan.columns if column != "bucket")
         guarded = {
-            Right.HEAD_OBJECTS: _OF_HEAD if self._versions else (*_OF_HEAD, "version"),
+            Right.HEAD_OBJECTS: _HEAD_COLUMNS if self._versions else (*_HEAD_COLUMNS, "version"),
             Right.READ_TAGS: ("tags",),
         }
         self._guarded = {
@@ -63,10 +63,10 @@ class ObjectScan:
         }
         """The requested columns that need more than list permission, by required permission."""
         self._requests: list[Request] = []
-        """The requests by which the present range was admitted."""
+        """The requests that authorized the current key range."""
 
     async def pages(self) -> AsyncGenerator[bytes, None]:
-        """Raises PermissionDenied at the first range or object that the caller may not see."""
+        """Yields encoded pages. Raises PermissionDenied at the first range or object that the caller may not see."""
         for bucket in await self._buckets():
             cases = [case for case in self._scan.filter if holds(case.get("bucket", ALL), bucket)]
             for keys in united(key_range for case in cases for key_range in _keys_of(case)):
@@ -97,10 +97,10 @@ class ObjectScan:
                 Right.LIST_VERSIONS if self._versions else Right.LIST_OBJECTS, bucket, prefix
             ) as request:
                 listed = await self._authorize(bucket, prefix)
-                away = await begin_listing(
+                unavailable = await begin_listing(
                     self._context, access.caller, listed.row, prefix, "", deadline=self._deadline()
                 )
-                require_listable(away)
+                require_listable(unavailable)
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
             raise _add_hint(error, f"cannot list the objects in {bucket}/{prefix}", advice) from error
@@ -123,7 +123,7 @@ class ObjectScan:
 
     async def _authorize(self, bucket: str, prefix: str) -> BucketAccess:
         access = await visit(self._context, self._access.caller, bucket, deadline=self._deadline())
-        # All three are set, so that no parameter of the query's own request passes for one of a listing.
+        # All three are set, so that no parameter of the query's own request is mistaken for a listing's.
         conditions = {"s3:prefix": (prefix,), "s3:delimiter": (), "s3:max-keys": ()}
         access.require(Action.LIST_BUCKET_VERSIONS if self._versions else Action.LIST_BUCKET, said=conditions)
         return access
@@ -133,15 +133,17 @@ class ObjectScan:
         for request in self._requests:
             await self._access.check_again(request)
         access = await self._authorize(query.bucket, prefix)
-        judged = access.rules is not None and bool(self._guarded)
+        checks_each_row = access.rules is not None and bool(self._guarded)
         try:
             async with self._throttle.turn(PAGE_BYTES, query=id(self._access)) as allowed:
                 limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
-                query = replace(query, facts=self._facts + (_JUDGED_BY if judged else ()), limit=limit)
+                query = replace(
+                    query, facts=self._facts + (_AUTHORIZATION_FACTS if checks_each_row else ()), limit=limit
+                )
                 page, following = await next_page(self._context.meta, query, deadline=self._deadline())
         except VersionRefused as error:
             raise upgrade_under_way() from error
-        if judged and page.rows and (refused := await in_turns(self._find_denial(access, page))):
+        if checks_each_row and page.rows and (refused := await in_turns(self._find_denial(access, page))):
             right, key, denial = refused
             try:
                 async with self._access.passing(right, query.bucket, key):

@@ -28,7 +28,7 @@ FOR_OPERATORS = (*USAGE, "profile", "compression")
 
 
 class Right(Enum):
-    """What a scan does with buckets."""
+    """The kinds of access that a table scan can need."""
 
     LIST_BUCKETS = auto()
     LIST_OBJECTS = auto()

@@ -48,7 +48,7 @@ def with_exact_parameters(connection: duckdb.DuckDBPyConnection, checked: Checke
 
 
 def _find_uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:
-    """Returns for each use of a parameter the type to which a string would be cast there, and the node around it."""
+    """Returns each parameter's uses, as the type to which a string would be cast there and the enclosing node."""
     uses = defaultdict(list)
     for parent, _ in typed.scopes.order:
         columns = zip(*parent["values"], strict=False) if parent.get("type") == "EXPRESSION_LIST" else ()

@@ -101,7 +101,7 @@ class Daemon:
         return b"".join(pieces)
 
     def scan(self, request: bytes) -> Iterator[bytes]:
-        """Returns the pages of a system table. Each is made only when it is asked for."""
+        """Yields the pages of a system table. The daemon builds each page on demand."""
         with self._request(Kind.SCAN, request) as (_, _, scan, _):
             pass
         while True:
