@@ -38,17 +38,17 @@ class Compiled:
     parameters: tuple[str, ...] = ()
     """The names of the caller's parameters."""
     parameter_types: Mapping[str, str] = field(default_factory=dict)
-    """PostgreSQL's names of the types that were inferred for open parameters."""
+    """The PostgreSQL names of the types that were inferred for untyped parameters."""
     explain: Mode | None = None
     """Set if the caller wrote EXPLAIN. The lines of the plan are then the rows."""
     position: Callable[[int], int]
     """Turns a byte offset into `text` into a position in the caller's text."""
     scans: tuple[str, ...] = ()
-    """Lines that tell what is read of each system table. They stand before DuckDB's plan."""
+    """Lines that describe each system table scan. They precede DuckDB's plan."""
     table_columns: tuple[str, ...] = ()
-    """All columns of those tables, for the hint of an error."""
+    """All columns of the scanned system tables, for error hints."""
     sampled: bool = False
-    """Files outside the sample may have further columns."""
+    """Whether columns were inferred from a sample, so that other files may have more."""
 
 
 def answer(query: Query, compiled: Compiled) -> None:
@@ -92,7 +92,7 @@ def _bind(query: Query, compiled: Compiled) -> DuckDBPyRelation:
         failure, origin = explained(error, query.limits)
         if origin:
             raise
-    # The error of a relation names no position. That of a statement does.
+    # A relation's error has no position, so EXPLAIN is run to get one.
     try:
         _explain(query, compiled, Mode.EXPLAIN)
     except duckdb.Error as error:
@@ -138,17 +138,17 @@ def _explain(query: Query, compiled: Compiled, mode: Mode) -> str:
 
 @contextmanager
 def _report_progress(query: Query) -> Iterator[None]:
-    over = threading.Event()
+    finished = threading.Event()
 
-    def tell() -> None:
-        while not over.wait(FRACTION_SECONDS):
+    def send_progress() -> None:
+        while not finished.wait(FRACTION_SECONDS):
             if (percent := query.connection.query_progress()) >= 0:
                 query.daemon.tell(Kind.FRACTION, number=int(min(percent, 100) / 100 * FRACTION_WHOLE))
 
-    thread = threading.Thread(target=tell, name="fractions", daemon=True)
+    thread = threading.Thread(target=send_progress, name="fractions", daemon=True)
     thread.start()
     try:
         yield
     finally:
-        over.set()
+        finished.set()
         thread.join()

@@ -52,11 +52,14 @@ _BY_WORDS = (
     (re.compile(r"Function with name|^No function matches|^Could not choose a best"), Failure.NO_SUCH_FUNCTION),
 )
 _OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
-"""The readers of files call their errors invalid input, as functions do."""
+"""Matches file reader errors, which DuckDB reports as invalid input just like function errors."""
 _LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
 """A name in double quotes, without its table."""
 _FAILED_CHECK = re.compile(r"""Could not convert string ['"]#(range|data): ([^'"]+)""")
-"""PostgreSQL's dialect reports these by a cast, because DuckDB neither moves error() nor lets a window use it."""
+"""Matches a failed check of the PostgreSQL dialect.
+
+Such checks fail through a cast, because DuckDB neither moves error() nor lets a window use it.
+"""
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
 _CODING_ERRORS = (ImportError, AttributeError, NameError)
 """Exceptions whose messages are safe to log because they describe only code. Others may quote data."""

@@ -13,7 +13,7 @@ from duckdb.sqltypes import DuckDBPyType
 
 Encoded: TypeAlias = bytes | memoryview
 Values: TypeAlias = Any
-"""An array of Arrow. The published types of its compute functions refuse a mix of arrays and constants."""
+"""An Arrow array. It is typed as Any, because the stubs of Arrow's compute functions reject arrays with constants."""
 
 
 class Encoder(Protocol):
@@ -45,7 +45,7 @@ def joined(pieces: list[Values], *, null: Values) -> memoryview:
 
 
 def with_leaves(kind: DuckDBPyType, replace: Callable[[DuckDBPyType], DuckDBPyType]) -> DuckDBPyType:
-    """Returns a type of the same shape, in which each type that is not nested has gone through `replace`."""
+    """Returns a type of the same structure, with `replace` applied to each non-nested type in it."""
     if kind.id not in {"list", "array", "map", "struct", "tuple", "union"}:
         return replace(kind)
     children: list[tuple[str, Any]] = kind.children[1:] if kind.id == "union" else kind.children  # without the tag

@@ -19,10 +19,10 @@ from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, j
 
 _TEXTS = frozenset({"varchar", "blob"})
 _ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
-"""The backslash comes first, because the other escapes bring their own."""
+"""The backslash comes first, because the other escapes add backslashes."""
 _STRING_OR_NOT_FINITE = re.compile(r'("(?>[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
 _NEEDS_QUOTES = r'^$|[",\r\n]'
-"""An empty text is quoted, which tells it from NULL."""
+"""Matches CSV values that need quotes. An empty string is quoted to distinguish it from NULL."""
 
 
 class JsonEncoder:

@@ -21,7 +21,10 @@ from dwd.features.sql.core.errors import Failure
 CHUNK_BYTES = 256 * KIB
 HEAD_BYTES = 18
 _NEVER_LAST = re.compile(rb"\x1f\x8b\x08\x04.{8}BC\x02\x00(?!\x1b\x00)|\x50\x2a\x4d\x18\x04\x00\x00\x00", re.DOTALL)
-"""The head of a BGZF block other than the empty one at the end, or of pzstd's frame with the size of the next."""
+"""Matches the start of a member that cannot be a file's last.
+
+That is any BGZF block but the empty final one, or a pzstd frame that holds the size of the next frame.
+"""
 
 
 class _Decompressor(Protocol):

@@ -22,7 +22,7 @@ _WITH_ZONE = {f"timestamp{unit}": "TIMESTAMPTZ" for unit in ("", "_s", "_ms")} |
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Conversion:
-    """Converts the text of the column `name`. `option` is the one that sets types in its format."""
+    """Converts the text of the column `name`. `option` names the read option that sets types in this file format."""
 
     name: str
     text: Expression
@@ -31,7 +31,7 @@ class Conversion:
     option: str
     declared: bool = False
     lenient: bool = False
-    """A value that is not readable becomes NULL."""
+    """Whether an unreadable value becomes NULL instead of failing."""
 
     @property
     def place(self) -> str:

@@ -39,7 +39,7 @@ class Layout:
     width: int
     header: tuple[str, ...]
     spaced: bool = False
-    """A space follows each delimiter, and is no part of the value."""
+    """Whether each delimiter is followed by a space that is not part of the value."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,9 +51,9 @@ class Head:
     prefix: bytes
     newline: bytes
     header_line: bytes
-    """It is empty unless the header is one line of several columns."""
+    """The header's text. It is empty unless the header is one line of several columns."""
     distinct: bool
-    """No row can be equal to the header, because some column is not text."""
+    """Whether no data row can equal the header, because some column is not text."""
     notice: str = ""
     """Tells the user what was guessed about the header."""
 
@@ -98,7 +98,7 @@ def examine(data: bytes, path: str, options: Options) -> Head | None:
         prefix=b"".join(lines[:above]),
         newline=b"\r\n" if lines[first.end - 1].endswith(b"\r\n") else b"\n",
         header_line=lines[first.start].rstrip(b"\r\n") if repeatable and first.end == first.start + 1 else b"",
-        distinct=_is_evident_header(rows) or _names_periods(rows),
+        distinct=_is_evident_header(rows) or _has_period_headings(rows),
         notice="" if "header" in options else _describe_guess(rows, path, options, has_header=has_header),
     )
 
@@ -203,17 +203,17 @@ def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     if all(row.cells[0].startswith("# ") for row in rows[:index]) and names:
         return index
     titles = certain and not any(is_typed(row.cells[0]) for row in rows[:index])
-    if titles and (_is_evident_header(rows[index:]) or _names_periods(rows[index:]) or (apart and names)):
+    if titles and (_is_evident_header(rows[index:]) or _has_period_headings(rows[index:]) or (apart and names)):
         return index
     if certain and (options.get("null_padding") or (len(rows[0].cells) == width and not names)):
         return 0
-    raise _unclear_start(path, rows[index].start)
+    raise _unclear_start_error(path, rows[index].start)
 
 
 def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
     for index in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
         if rows[index].start > rows[index - 1].end and _is_evident_header(rows[index:]):
-            raise _unclear_start(path, rows[index].start)
+            raise _unclear_start_error(path, rows[index].start)
 
 
 def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_header: bool) -> str:
@@ -228,7 +228,7 @@ def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_he
         return ""
     has_nulls = set(rows[1].cells) & set(filter(None, options.get("nullstr", ())))
     has_words = not any(map(is_typed, rows[1].cells)) and _has_word_above_values(rows[1:])
-    if has_nulls or not (has_words or _names_periods(rows[1:])):
+    if has_nulls or not (has_words or _has_period_headings(rows[1:])):
         return ""
     above = options.get("skip", 0) + rows[1].start
     return (
@@ -237,7 +237,7 @@ def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_he
     )
 
 
-def _unclear_start(path: str, line: int) -> DwError:
+def _unclear_start_error(path: str, line: int) -> DwError:
     hint = f"set skip => {line} to skip the lines above it, or skip => 0 to keep them; set the delimiter with delim"
     return Failure.INVALID_FILE.error(f"the table in {path} may not start until line {line + 1}", hint=hint)
 
@@ -255,18 +255,18 @@ def _sample_column(rows: Sequence[_Row], column: int) -> list[str]:
     )
 
 
-def _names_typed_column(rows: Sequence[_Row]) -> bool:
+def _heads_typed_column(rows: Sequence[_Row]) -> bool:
     named = (column for column, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
     return any((values := _sample_column(rows, column)) and all(map(is_typed, values)) for column in named)
 
 
 def _has_word_above_values(rows: Sequence[_Row]) -> bool:
-    """Works like `_names_typed_column`, but treats cells such as +1.5 and <5 as values."""
+    """Works like `_heads_typed_column`, but treats cells such as +1.5 and <5 as values."""
     words = ["" if _STARTS_WITH_NUMBER.match(cell) else cell for cell in rows[0].cells]
-    return _names_typed_column([replace(rows[0], cells=words), *rows[1:]])
+    return _heads_typed_column([replace(rows[0], cells=words), *rows[1:]])
 
 
-def _names_periods(rows: Sequence[_Row]) -> bool:
+def _has_period_headings(rows: Sequence[_Row]) -> bool:
     """Tells whether the first row has dates, times or a series of years above values of another kind."""
     typed = {column: cell for column, cell in enumerate(rows[0].cells) if is_typed(cell)}
     columns = (values for column in typed if (values := _sample_column(rows, column)))
@@ -290,7 +290,7 @@ def _has_four_digits(cell: str) -> bool:
 
 def _is_evident_header(rows: Sequence[_Row]) -> bool:
     """Tells whether the first row is all text, while some column below it is not."""
-    return not any(map(is_typed, rows[0].cells)) and _names_typed_column(rows)
+    return not any(map(is_typed, rows[0].cells)) and _heads_typed_column(rows)
 
 
 def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
@@ -304,20 +304,20 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
     # Where the only numbers are below empty cells, those may be NULLs. pandas leaves the first name empty.
     missing = (column for column, cell in enumerate(cells) if cell in (_NO_VALUE if column else MISSING))
     unnamed = any(any(map(is_typed, _sample_column(rows, column))) for column in missing)
-    if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _names_typed_column(rows)):
+    if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _heads_typed_column(rows)):
         return True
     if typed:
-        if _names_periods(rows) or _has_word_above_values(rows):
+        if _has_period_headings(rows) or _has_word_above_values(rows):
             return True
         numbered = len(typed) > 1 and list(typed.values()) == list(map(str, range(len(typed))))
         columns = [values for column in typed if (values := _sample_column(rows, column))]
         if numbered:  # pandas numbers the columns that have no names, and leaves the name of its index empty
             integers = any(value.lstrip("-").isdecimal() for values in columns for value in values)
-            return not cells[0] or _names_typed_column(rows) or (bool(columns) and not integers)
+            return not cells[0] or _heads_typed_column(rows) or (bool(columns) and not integers)
         years = columns and all(map(_YEAR.fullmatch, typed.values()))
         if not years or any(all(map(_YEAR.fullmatch, values)) for values in columns):
             return False
-        if _names_typed_column(rows):
+        if _heads_typed_column(rows):
             return True
     message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} could be a header or a data row"
     raise Failure.INVALID_FILE.error(message, hint="set header => true or header => false")

@@ -91,7 +91,7 @@ class LineNormalizer:
             field = rf"(?:{quote}{inside}{quote}|[^\r\n{quote}]*)"
         self._quoted = re.compile(quoted.encode())
         self._outside = re.compile(rf"[^\s{delimiter}{quote}{escape}]{quote}(?!{quote})".encode())
-        """Such a quote ends a value or is an ordinary character. In both cases no quotes are open after it."""
+        """Matches a quote that ends a value or is an ordinary character. In both cases no quotes are open after it."""
         self._tokens = re.compile(rf"({quoted})|(?:\r\n|\r|\n)(?:(?:{line})(?=[\r\n]))?".encode())
         self._unwanted_first = re.compile(rf"(?:{line})(?=[\r\n])".encode())
         self._unwanted = re2.compile(rf"\n(?:{line})[\r\n]".encode(), _BYTEWISE)
@@ -132,7 +132,7 @@ class LineNormalizer:
             yield self._normalize(rest.removesuffix(b"\r") + self._newline, on_skip)
 
     def _shorten(self, row: bytes) -> bytes:
-        """Returns a few bytes after which the rest of an unfinished row is parsed as it is after `row`."""
+        """Returns a few bytes that leave the parser in the same state as the unfinished `row`."""
         last = next(iter(deque(self._quoted.finditer(row), maxlen=1)), None)
         if last and (not last[1] or last.end() == len(row)):
             return self._quote + (last[1] or row[last.end() :])
@@ -172,7 +172,7 @@ class LineNormalizer:
 def refusing_totals(
     blocks: Iterable[bytes], dialect: Dialect, path: str, notify: Callable[[str], None] | None = None
 ) -> Iterator[bytes]:
-    """Raises sql.invalid_file if the last row holds the totals of the others, which a sum would count twice.
+    """Passes the blocks through. Raises sql.invalid_file if the last row holds totals, which a sum would count twice.
 
     A row that is only named like a total gets a notice.
     """
@@ -217,7 +217,7 @@ def _parse_amount(cell: str, decimal: str) -> float:
 
 
 def refusing_header(blocks: Iterable[bytes], line: bytes, path: str) -> Iterator[bytes]:
-    """Raises sql.invalid_file if the header's line occurs again, as it does where files were concatenated."""
+    """Passes the blocks through. Raises sql.invalid_file if the header line repeats, as in concatenated files."""
     for block in blocks:
         if block.startswith(line) or b"\n" + line in block:
             hint = (
