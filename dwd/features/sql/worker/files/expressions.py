@@ -25,7 +25,7 @@ def choose(condition: Expression, then: object, otherwise: object = None) -> Exp
 
 
 def refusal(place: str | Expression, value: Expression, why: str, hint: str) -> Expression:
-    """Fails the query with "FILE has 'VALUE' in PLACE, which WHY"."""
+    """Builds an expression that fails the query with "FILE has 'VALUE' in PLACE, which WHY"."""
     shown = call("left", value.cast(VARCHAR), VALUE_CHARACTERS_MAX)
     return call(
         "error", call("concat", col(FILE_COLUMN), " has '", shown, "' in ", place, f", which {why}{HINT_MARK}{hint}")

@@ -63,7 +63,7 @@ class Candidates:
 
     @property
     def decimals(self) -> set[str]:
-        """The decimal separators that the values may have. Plain integers tell nothing, and have none."""
+        """The decimal separators that the values may use. The set is empty for plain integers."""
         fitting = self.notations
         return (
             {notation.decimal for notation in fitting} - {""}

@@ -12,7 +12,7 @@ from dwd.features.sql.worker.files.notations import fits_double
 
 NUMBER_BYTES_MAX = 64 * KIB
 _SUSPECT = re.compile(rb"\.(?:\d\d\d\d\d|(?<=\d{14}\.))")
-"""Every long fraction has a match of this, which is faster to search for."""
+"""A fast prefilter that matches part of every long fraction."""
 _LONG = re2.compile(rb"[1-9][\d.]{17,}[1-9]|\d{14}\.")
 _FRACTION = re.compile(rb"(?<![\w.+-])(?=[-\d.]{16})-?\d++\.\d++(?![eE.])")
 

@@ -34,7 +34,11 @@ MAP_KEYS_MIN, MAP_SHARE_MAX = 200, 0.1
 """As in DuckDB, objects become maps if they have many keys of one type, or each uses a small share of the keys."""
 _UNSORTABLE_DATES = (
     *DATES_WITH_NAMES,
-    *(one for one in temporal_notations({}, "/.") if "".join(one.formats).startswith(("%d", "%m")) and not one.doubt),
+    *(
+        notation
+        for notation in temporal_notations({}, "/.")
+        if "".join(notation.formats).startswith(("%d", "%m")) and not notation.doubt
+    ),
 )
 _SAMPLE_HINT = "set sample_size => -1 to infer the columns from all rows, or specify them with the columns option"
 

@@ -54,7 +54,7 @@ _ZONE = r"(?:Z|[-+]\d\d(?::?\d\d)?| UTC| [A-Z][a-z]+/[\w/-]+)"
 class Notation:
     type: str
     pattern: str = ""
-    """Without a pattern, the formats alone decide."""
+    """The regular expression that every value must match. If it is empty, only `formats` are checked."""
     evidence: str = ""
     """At least one value of the sample must contain a match of this."""
     formats: tuple[str, ...] = ()
@@ -64,7 +64,7 @@ class Notation:
     accounting: bool = False
     """Whether negative numbers may use parentheses, a trailing sign or the Unicode minus."""
     doubt: str = ""
-    """If it is set, values are recognized but refused for this reason."""
+    """If set, matching values are recognized but rejected, and this is the reason."""
 
     def fits(self, values: Collection[str], lines: bytes, connection: DuckDBPyConnection) -> bool:
         """Tells whether all values have this notation. `lines` holds each of them, followed by a line feed."""
@@ -101,7 +101,7 @@ class Notation:
         return call("replace", text, ",", ".") if self.decimal == "," else text
 
     def value(self, text: Expression, kind: DuckDBPyType) -> Expression:
-        """Gives NULL for a text that has another notation, or that the type would change."""
+        """Builds the conversion, which gives NULL if the text has another notation or the type would change it."""
         standard = self.standard(text)
         value = standard.try_cast(kind)
         if self.type == "DOUBLE":
@@ -273,7 +273,7 @@ SIGNED_FRACTION = Notation(
 )
 """Numbers like +1.5. It excludes phone numbers like +1.2025550100, and +1.234 alone, which may be thousands."""
 ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
-"""No column gets this notation, because it would drop digits and plus signs."""
+"""Used only for detection. No column gets this notation, because it would drop digits and plus signs."""
 _UNIT, _FULL_WIDTH = "(?:[$%£¥€₹]|USD|EUR|GBP|CHF)", "\uff0c-\uff0e\uff10-\uff19"
 WITH_UNITS = Notation(
     type="VARCHAR",
@@ -318,6 +318,6 @@ def is_typed(value: str) -> bool:
 
 
 _ALL = (*DATES_WITH_NAMES, *BOOLEANS, *NUMBERS, *temporal_notations({}, "-/."))
-_ANY = "|".join([r"[-+]?\d+", *(one.pattern for one in _ALL if one is not BOOLEANS[1])])
-for _pattern in (_ANY, *(one.pattern for one in (*_ALL, *SHORT_DATES, *SYMMETRIC_DATES))):
+_ANY = "|".join([r"[-+]?\d+", *(notation.pattern for notation in _ALL if notation is not BOOLEANS[1])])
+for _pattern in (_ANY, *(notation.pattern for notation in (*_ALL, *SHORT_DATES, *SYMMETRIC_DATES))):
     _compile_for_lines(_pattern)  # once in the template, and not in each worker

@@ -1,4 +1,4 @@
-"""One `read(...)` or view while it is bound: its files, which of them are sampled, and the scans that read them.
+"""Holds the binding state of one `read(...)` call or view: its files, its sample and its scans.
 
 Invariant: paths and options reach DuckDB as values. A view cannot hold a parameter, so it reads them from a variable.
 """
@@ -33,7 +33,7 @@ SAMPLE_ROWS = 20_480
 SAMPLE_BYTES_MIN, SAMPLE_BYTES_MAX = MIB, 32 * MIB
 SCANS_MAX = 100
 SEPARATE_COLUMNS_MAX, SEPARATE_COLUMN_BYTES = 128, 2 * MIB
-"""A column is converted faster by an expression of its own, for which it needs this much memory in each thread."""
+"""The limits on converting columns with separate expressions, which is faster but costs this memory per thread."""
 COLUMNS_MAX = 20_000
 
 
@@ -107,7 +107,7 @@ class Source:
         return self.query.connection.sql(f"FROM {identifier(name)}")
 
     def projected(self, scan: DuckDBPyRelation, columns: Mapping[str, Expression | Conversion]) -> DuckDBPyRelation:
-        """Returns these columns of a scan, and then those that come from the files' keys."""
+        """Selects these columns from a scan, followed by the filename and partition columns."""
         scan, converted = self._apply_conversions(
             scan, {name: item for name, item in columns.items() if isinstance(item, Conversion)}
         )

@@ -25,7 +25,7 @@ from dwd.features.sql.worker.files.compression import CHUNK_BYTES
 SCHEME = "dwd"
 """DuckDB may open only paths that begin with `dwd://`."""
 URL_PREFIX = rf"{SCHEME}://(?:[0-9]+#/)?"
-"""Matches what a URL has before the bucket. The number tells two URLs of one file apart."""
+"""Matches the part of a URL before the bucket. The number distinguishes several URLs of one file."""
 _SLASH = r"(?:[/\\]|%2f|%5c)"
 _PARENT = re.compile(rf"({_SLASH})(?:\.|%2e){{2}}(?={_SLASH}|\Z)", re.IGNORECASE)
 """DuckDB refuses every path that has the folder "..", in any of these spellings."""
@@ -40,7 +40,7 @@ Content = Callable[[], Iterator[bytes] | None]
 
 
 class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
-    """Has the methods of fsspec that DuckDB needs for reading."""
+    """A read-only fsspec file system over the query's files, with only the methods that DuckDB needs."""
 
     protocol = SCHEME
     cachable = False
@@ -186,7 +186,7 @@ class OpenStream:
 
 
 def url_of(file: File) -> str:
-    """Returns the file's name in the column `filename`. It keeps the folders, for they may be partitions."""
+    """Returns the file's name in the column `filename`. It keeps the folders, because they may be partitions."""
     return f"{SCHEME}://" + _PARENT.sub(r"\1__", file.path)
 
 
