@@ -25,12 +25,12 @@ _READ_BY_DUCKDB = ("/proc/self/cgroup", "/sys/fs/cgroup")
 
 
 def is_offered() -> bool:
-    """Returns whether the kernel has Landlock and lets this process use it. Nothing is given up."""
+    """Returns whether the kernel has Landlock and lets this process use it. It applies no restriction."""
     return bool(_probe_rights(0))
 
 
 def confine_to_working_directory() -> None:
-    """Gives up every right that this kernel can take, except plain files in one directory. Raises OSError."""
+    """Drops every right that this kernel can restrict, except plain files in the working directory. Raises OSError."""
     files, network, scopes = (_probe_rights(field) for field in range(3))
     ruleset = _create_ruleset(files, network, scopes)
     try:

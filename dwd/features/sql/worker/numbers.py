@@ -1,6 +1,6 @@
 """Refuses a parameter whose numbers DuckDB would round.
 
-It makes a double of a decimal with more than 38 digits, and gives all items of a list one type.
+DuckDB converts a decimal with more than 38 digits to a double, and gives all items of a list one type.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ _SAMPLE = Statement(text="SELECT count(*), sum((a * 2)::BIGINT) FROM read('bucke
 
 
 class WorkerState:
-    """What a worker has before its query. The template makes it once, and each fork has its own copy.
+    """The state that a worker starts with. The template process builds it once, and each fork gets its own copy.
 
     Hazard: it must hold no thread, key or random seed, because every worker would inherit them.
     """
@@ -50,18 +50,18 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
         daemon.tell(Kind.READY, to_json(Ready(process=os.getpid(), protections=protections)))
         if not daemon.has_order():
             _warm_up(connection)
-        order = daemon.order()
-        limits = order.limits
+        task = daemon.order()
+        limits = task.limits
         sandbox.limit(limits)
-        if zone := order.statement.settings.get("timezone"):
+        if zone := task.statement.settings.get("timezone"):
             connection.execute("SET GLOBAL TimeZone = ?", [zone])
-        database.lock(connection, state.spills, limits, order.statement.semantics)
+        database.lock(connection, state.spills, limits, task.statement.semantics)
         query = Query(
             connection=connection,
             files=state.files,
             daemon=daemon,
-            statement=order.statement,
-            catalogue=order.catalogue,
+            statement=task.statement,
+            catalogue=task.catalogue,
             limits=limits,
         )
         answer(query, compiled(query))

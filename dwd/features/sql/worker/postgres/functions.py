@@ -96,7 +96,7 @@ _MACROS: Mapping[str, LiteralString] = {
     "pg_get_keywords": "() AS TABLE SELECT keyword_name AS word, upper(keyword_category[1]) AS catcode, "
     "keyword_category AS catdesc FROM duckdb_keywords()",
 }
-"""The definitions, by the names that share each."""
+"""The macro definitions. Each key lists the names that share a definition, separated by spaces."""
 FUNCTIONS = frozenset(name for names in _MACROS for name in names.split())
 
 

@@ -68,7 +68,7 @@ class _Forms:
                 yield Edit(token.end, token.end, " REPLACE (attrtypoids::VARCHAR[] AS attrtypoids)")
 
     def _rewrite_cast_call(self, opening: int, closing: int) -> Iterator[Edit]:
-        """CAST(x AS regclass) becomes the call that the dialect makes of x::regclass."""
+        """Rewrites CAST(x AS regclass) to the same call as x::regclass."""
         cast, kind, keyword = self._at(opening - 1), self._at(closing - 1), self._at(self._path_start(closing - 1) - 1)
         if cast.word == "cast" and keyword.word == "as" and kind.name in NAMES_OF_OIDS:
             is_name = self._at(opening + 1).kind in _LITERALS
@@ -92,7 +92,7 @@ class _Forms:
         return self._at(self._path_end(index + 2)).name if is_cast else ""
 
     def _rewrite_function_column(self, index: int) -> Iterator[Edit]:
-        """A column such as typreceive shows a function's name, but compares with numbers as its oid."""
+        """Converts a column such as typreceive from a function name to an oid where it is compared with a number."""
         start = self._path_start(index)
         sides = ((start - 1, start - 2), (index + 1, self._path_end(index + 2)))
         others = [self._at(operand) for sign, operand in sides if self._at(sign).word in _EQUALITY]

@@ -16,7 +16,7 @@ def with_strings(kind: DuckDBPyType) -> DuckDBPyType:
 
 
 def unquoted(text: str, kind: DuckDBPyType) -> str:
-    """Takes the JSON of a value that was cast to `with_strings(kind)`, and puts its JSON values back."""
+    """Restores the nested JSON values in the serialized form of a value that was cast to `with_strings(kind)`."""
     return _written(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
 
 

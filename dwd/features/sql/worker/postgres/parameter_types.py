@@ -25,7 +25,7 @@ from dwd.features.sql.worker.syntax.inference import TypedTree
 _COMMON = tuple(BY_NAME[name] for name in ("text", "float8", "int8", "int4", "timestamptz", "interval", "_text"))
 _SAME_TYPE = frozenset({"+", "-", "*", "/", "//", "%", "greatest", "least", "nullif", "mod", "list_value"})
 _OWN_CASTS = frozenset({"oid", "jsonb"})
-"""DuckDB lacks these types, or takes them for others."""
+"""Types that DuckDB lacks or maps to other types."""
 _FLOAT = re.compile(rb"float\b", re.IGNORECASE)
 """Matches the type name `float`, which means double precision in PostgreSQL."""
 

@@ -18,16 +18,16 @@ from dwd.features.sql.postgres.core.parameters import elements_of
 from dwd.features.sql.postgres.core.types import BY_OID, PgType
 
 INFORMATION_SCHEMA = "information"
-"""It stands in for information_schema, in which DuckDB lets nobody create a view."""
+"""The schema that replaces information_schema, in which DuckDB allows no new views."""
 
 NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
 _ELEMENT = re.compile(r'"(?>[^"\\]++|\\.)*+"?|(?P<bare>[^\s,"{}\\]++(?>\s++[^\s,"{}\\]++)*+)')
 _SPECIAL = re.compile(r"['()\[\]]")
-"""DuckDB's lists give these a meaning, and PostgreSQL's arrays do not."""
+"""Matches characters that are special in DuckDB's lists, but not in PostgreSQL's arrays."""
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
 _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
-"""A value of this class has the declared type without a cast. Tables can push such a parameter down."""
+"""For each type, the Python class that needs no cast. System table scans can push such a parameter down."""
 
 
 class Rewriter:
@@ -178,7 +178,7 @@ def _needs_cast(kind: PgType, value: Value) -> bool:
 
 
 def _partners(lexemes: list[Token]) -> dict[int, int]:
-    """Returns for each bracket the one that closes or opens it."""
+    """Maps the index of each bracket to the index of its matching bracket."""
     partners, opened = {}, []
     for index, token in enumerate(lexemes):
         if token.word in {"(", "["}:
