@@ -1,4 +1,4 @@
-"""Supplies the parameters of a verb that stand for options, by their types.
+"""Expands a command's typed parameters into command-line options, and injects their values.
 
 | parameter | options | value |
 | `client: Client` | `--context` | a client that connects at its first use, and is closed after the verb |
@@ -6,7 +6,7 @@
 | a dataclass | its fields | an instance of it |
 | `Annotated[a dataclass, "field", ...]` | these fields, in this order | an instance with defaults for the others |
 
-Their options follow the verb's own. Only those of a dataclass parameter with a default stay where it stands.
+These options come after the command's own. Only a dataclass parameter with a default keeps its position.
 """
 
 from __future__ import annotations

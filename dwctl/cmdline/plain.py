@@ -4,7 +4,7 @@ typer imports pydantic to check any value, which costs more than importing grpc.
 defaults need no such check. Everything else, and everything that is wrong, still goes to typer.
 
 Hazard: this sets a private attribute of typer's parameters. If typer drops it, dwctl starts more slowly and
-loses the spellings of `dwctl.cmdline.spellings`. Tests say so.
+loses the spellings of `dwctl.cmdline.spellings`. Tests detect that.
 """
 
 from __future__ import annotations

@@ -54,7 +54,7 @@ BY_NAME: Mapping[str, Rewrite] = {
     "milliseconds": partial(_convert_to_unit, unit="ms"),
     "percent": partial(_convert_to_unit, unit="percent"),
 }
-"""These names mean the same in every verb."""
+"""The rewrites for parameter names that have the same meaning in every command."""
 BY_VERB: Mapping[tuple[str, str], Rewrite] = {
     ("alert channels add", "--priority"): _normalize_priority,
     ("backup policy set", "--schedule"): str.lower,

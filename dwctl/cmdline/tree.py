@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.help_pages import below, is_verb
 
 IMPLIED = {"sql": "query"}
-"""The verb that a noun stands for when no verb follows it."""
+"""The default subcommand of a command group, used when none is given."""
 
 
 @frozen
@@ -40,7 +40,7 @@ def built(app: typer.Typer, words: Sequence[str] = ()) -> Any:
 
 
 def declared(app: typer.Typer) -> Any:
-    """Returns the root command with only the options that the verbs' parameters stand for."""
+    """Returns the root command with each command's declared options, but without the shared ones."""
     return typer.main.get_command(_expand_parameters(app))
 
 

@@ -151,7 +151,10 @@ def show(sink: Output, context: ContextOption = None) -> None:
 
 
 def warn_of_override() -> None:
-    """Warns on stderr in every output format, because a script would change the wrong cluster too."""
+    """Warns if the current context is overridden.
+
+    The warning goes to stderr in every output format, because a script would change the wrong cluster too.
+    """
     if warning := contexts.describe_override():
         Output().note(warning)
 

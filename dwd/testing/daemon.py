@@ -3,8 +3,8 @@
     python -m dwd.testing.daemon run --config FILE [--faults RULES] [--hurry-alerts]
         [--record-unsynced DIR [--ignore-syncs PATH]]
 
-It is the product's node (`dwd.node`) in all else. Faults are refused beyond loopback (`dwd.testing.faults`). What was
-recorded is taken back by `dwd.runtime.undo_log`, once the daemon was killed: so a test cuts its power.
+Otherwise it is the ordinary node (`dwd.node`). Faults are refused beyond loopback (`dwd.testing.faults`). After
+killing the daemon, a test simulates a power loss by undoing the recorded writes with `dwd.runtime.undo_log`.
 """
 
 from __future__ import annotations

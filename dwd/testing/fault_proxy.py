@@ -56,13 +56,13 @@ class FaultProxy:
     def detour(self, node_id: NodeId, port: int) -> tuple[str, int]:
         """Returns a local listener that forwards to a port of the node; 0 is its gRPC port. Raises NotFound."""
         _ = self._directory.address(node_id)
-        place = self._places.get((node_id, port))
-        if place is None:
+        address = self._places.get((node_id, port))
+        if address is None:
             listener = socket.create_server(("127.0.0.1", 0))
             listener.setblocking(False)
-            place = self._places[node_id, port] = listener.getsockname()
+            address = self._places[node_id, port] = listener.getsockname()
             _ = self._tasks.spawn(self._listen(listener, node_id, port), name=f"to-{node_id:x}")
-        return place
+        return address
 
     async def close(self) -> None:
         await self._tasks.close()

@@ -1,4 +1,4 @@
-"""A fake of the file port that wraps another and fails on demand."""
+"""Wraps a `Files` implementation to inject failures on demand."""
 
 from __future__ import annotations
 

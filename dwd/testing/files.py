@@ -1,4 +1,4 @@
-"""A fake of the file port for tests and the simulator: it forgets what was not synced.
+"""An in-memory `Files` implementation for tests and the simulator. A simulated power loss drops unsynced data.
 
 The model of `MemoryFiles.power_loss` is harsher than most file systems: every unsynced write survives sector by
 sector or not at all, in any order; changes of size likewise; each directory change since its `sync_directory` too. A
@@ -151,7 +151,7 @@ class MemoryFiles:
 class _MemoryFile:
     def __init__(self, files: MemoryFiles, inode: Inode, path: Path) -> None:
         self._files = files
-        self._get_inode = inode
+        self._inode = inode
         self._path = path
         self._life = files.life
         self._closed = False
@@ -163,14 +163,14 @@ class _MemoryFile:
             self._reserve(offset + len(content))
             if content:
                 change = Write(offset=offset, content=content)
-                apply_content(self._get_inode.seen, change)
-                self._get_inode.unsynced.append(change)
+                apply_content(self._inode.seen, change)
+                self._inode.unsynced.append(change)
         return len(content)
 
     def read_at(self, offset: int, length: int) -> bytes:
         with self._files.lock:
             self._check()
-            return bytes(self._get_inode.seen[offset : offset + length])
+            return bytes(self._inode.seen[offset : offset + length])
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         return all_or_none(self, offset, length)
@@ -178,7 +178,7 @@ class _MemoryFile:
     def sync(self) -> None:
         with self._files.lock:
             self._check()
-            inode = self._get_inode
+            inode = self._inode
             if self._files.loses_next_sync:
                 self._files.loses_next_sync, inode.has_lost_pages = False, True
                 inode.unsynced = [change for change in inode.unsynced if isinstance(change, Resize)]
@@ -192,7 +192,7 @@ class _MemoryFile:
     def allocate(self, length: int) -> None:
         with self._files.lock:
             self._check()
-            if length > len(self._get_inode.seen):
+            if length > len(self._inode.seen):
                 self._reserve(length)
                 self._resize(length)
 
@@ -205,12 +205,12 @@ class _MemoryFile:
     def size(self) -> int:
         with self._files.lock:
             self._check()
-            return len(self._get_inode.seen)
+            return len(self._inode.seen)
 
     def drop_cache(self, offset: int, length: int) -> None:
         del offset, length
         with self._files.lock:
-            inode = self._get_inode
+            inode = self._inode
             if inode.has_lost_pages:
                 inode.seen, inode.has_lost_pages = bytearray(inode.durable), False
                 for change in inode.unsynced:
@@ -224,11 +224,11 @@ class _MemoryFile:
 
     def _resize(self, length: int) -> None:
         change = Resize(length=length)
-        apply_content(self._get_inode.seen, change)
-        self._get_inode.unsynced.append(change)
+        apply_content(self._inode.seen, change)
+        self._inode.unsynced.append(change)
 
     def _reserve(self, end: int) -> None:
-        growth = end - len(self._get_inode.seen)
+        growth = end - len(self._inode.seen)
         if growth > 0 and self._files.used_bytes() + growth > self._files.capacity_bytes:
             raise NoSpace("storage.no_space", f"no space left while writing {self._path}", errno="ENOSPC")
 

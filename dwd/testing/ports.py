@@ -50,7 +50,7 @@ def faulty_ports(settings: Settings, rules: Path, disk: Disk) -> Ports:
 async def device_ports(
     settings: Settings, rules: Path | None, undo: Path | None, ignoring: Sequence[Path], config: ProcessConfig
 ) -> AsyncIterator[ProcessPorts]:
-    """Yields the same ports for the process of a device."""
+    """Yields the recording and fault-injecting I/O interfaces for a device process."""
     async with AsyncExitStack() as stack:
         own = stack.enter_context(of_child(undo, hex_id(config.marker.device))) if undo else None
         ports = await stack.enter_async_context(_open_child_ports(settings, rules, own, ignoring))

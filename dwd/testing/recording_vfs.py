@@ -67,7 +67,10 @@ class _RecordingVfsFile(apsw.VFSFile):
             super().xTruncate(newsize)
 
     def xSync(self, flags: int) -> None:  # noqa: N802 - SQLite's name
-        """SQLite's own VFS syncs the directory with the first sync of a journal, whichever process made it."""
+        """Syncs the file and records the sync.
+
+        SQLite's own VFS also syncs the directory on a journal's first sync, whichever process created the journal.
+        """
         if self._log is None:
             super().xSync(flags)
             return

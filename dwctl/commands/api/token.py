@@ -114,10 +114,10 @@ def revoke(client: Client, sink: Output, token: IdArgument, yes: YesFlag = False
 
 
 def _parse_scope(client: Client, text: str) -> tokens_pb2.Scope:
-    place, _, access = text.rpartition(":")
-    if access not in ACCESSES or not place:
-        place, access = text, ""
-    bucket, _, prefix = place.partition("/")
+    path, _, access = text.rpartition(":")
+    if access not in ACCESSES or not path:
+        path, access = text, ""
+    bucket, _, prefix = path.partition("/")
     scope: tokens_pb2.Scope = client.tokens_pb.Scope(bucket=bucket, prefix=prefix, access=access)
     return scope
 

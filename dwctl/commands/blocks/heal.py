@@ -36,7 +36,7 @@ def status(
     """Show repair and rebalance progress. Includes the backlog, data at risk, throughput and deferred blocks."""
     peak_bytes = 0
 
-    def page(reply: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
+    def render_page(reply: heal_pb2.HealStatusReply, height: int | None) -> RenderableType:
         nonlocal peak_bytes
         peak_bytes = max(peak_bytes, reply.todo_bytes) if watch else 0
         now_ms = now_unix_ms()
@@ -47,14 +47,14 @@ def status(
     if watch:
         answers = follow(lambda: admin(context), ask_status)
         if sink.on_terminal:
-            show(sink.console(), answers, page)
+            show(sink.console(), answers, render_page)
         for answer in reporting_errors(sink, answers):
             _print_status(sink, answer)
         return
     with admin(context) as client:
         reply = ask_status(client)
     if sink.on_terminal:
-        sink.console().print(page(reply, None))
+        sink.console().print(render_page(reply, None))
     else:
         _print_status(sink, reply)
 

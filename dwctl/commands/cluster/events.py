@@ -134,7 +134,7 @@ def _follow(context: str | None, filters: dict[str, Any], first: events_pb2.List
             if page.more:
                 after = page.events[-1].id
                 continue
-            # A stale copy may be behind what was printed. A fresh one is so only after a recovery that lost events.
+            # A stale copy may lag behind what was printed. A fresh copy lags only after a recovery that lost events.
             after = max(after, page.newest, key=_parse_event_number) if page.stale else page.newest
             return page.stale
 

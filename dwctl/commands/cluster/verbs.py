@@ -49,10 +49,10 @@ def status(
     if watch and sink.on_terminal:
         console = sink.console()
 
-        def page(reply: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
+        def render_page(reply: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
             return status_page.for_people(reply, width=console.width, height=height)
 
-        show(console, follow(lambda: admin(context), cluster_status), page)
+        show(console, follow(lambda: admin(context), cluster_status), render_page)
         return
     with admin(context) as client:
         reply = cluster_status(client)

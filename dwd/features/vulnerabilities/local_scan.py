@@ -34,7 +34,7 @@ class LocalScan:
         )
 
     def follow(self, latest: Callable[[], NodeScan | None]) -> None:
-        """Publishes a worker's scans, also as gauges. A node without a source has none, and so raises no alert."""
+        """Publishes a worker's scans, also as gauges. A node without an advisory source has no readings or alerts."""
         self._latest = latest
         FAILING.watch(self._count_failing)
         UNKNOWN.watch(lambda: float(bool(self.last_scan().doubts)))

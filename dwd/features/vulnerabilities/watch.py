@@ -1,6 +1,6 @@
 """Runs a node's periodic vulnerability scan of itself.
 
-Invariants: the gauges and `latest` never call a scan clean that is overdue, or that was made of other components.
+Invariants: the gauges and `latest` never report an overdue scan, or a scan of different components, as clean.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class Plan:
 class _SavedScan:
     scan: Scan
     inputs: str
-    """A hash of all that the scan was made from."""
+    """A hash of all the scan's inputs."""
 
 
 class ScanWatch:
@@ -97,7 +97,7 @@ class ScanWatch:
     async def work(self) -> Progress:
         plan, components, now = self._plan, await self._components(), self._clock.unix_ms()
         last = self._kept or await asyncio.to_thread(self._load)
-        ignores, trouble, inputs = await asyncio.to_thread(self._look, components, now)
+        ignores, trouble, inputs = await asyncio.to_thread(self._read_inputs, components, now)
         if last and last.inputs == inputs and not self._is_due(last.scan):
             self._kept = last
         else:
@@ -129,7 +129,7 @@ class ScanWatch:
             return from_json(_SavedScan, self._files.read(self._plan.kept_at))
         return None
 
-    def _look(self, components: Sequence[Component], now: int) -> tuple[tuple[Ignore, ...], AdvisorySet, str]:
+    def _read_inputs(self, components: Sequence[Component], now: int) -> tuple[tuple[Ignore, ...], AdvisorySet, str]:
         """Returns the ignored findings, what is wrong with their file, and the hash of all inputs."""
         plan, today = self._plan, day_of(now)
         try:

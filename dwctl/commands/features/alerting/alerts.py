@@ -159,7 +159,7 @@ def _format_moment(unix_ms: int, by: str = "") -> str:
 
 
 def _build_history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
-    def after(alert: alerts_pb2.AlertInfo, unix_ms: int) -> str:
+    def format_delay(alert: alerts_pb2.AlertInfo, unix_ms: int) -> str:
         return format_duration(max(0, unix_ms - alert.fired_unix_ms) / 1000) if unix_ms else "-"
 
     columns = (
@@ -174,7 +174,7 @@ def _build_history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
     rows = (
         (
             *(a.id, when(a.fired_unix_ms), a.severity, a.rule),
-            *(after(a, a.acknowledged_unix_ms), after(a, a.resolved_unix_ms), a.summary),
+            *(format_delay(a, a.acknowledged_unix_ms), format_delay(a, a.resolved_unix_ms), a.summary),
         )
         for a in alerts
     )

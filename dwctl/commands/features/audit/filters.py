@@ -19,7 +19,7 @@ Until = Annotated[str, typer.Option(help="End time (exclusive), in the same form
 
 @frozen
 class Filter:
-    """The conditions that a record must meet. An empty one is met by all."""
+    """The conditions that an audit record must meet. An empty field matches every record."""
 
     since: Since = ""
     until: Until = ""

@@ -128,11 +128,11 @@ def _build_table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
 
 def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
     """Returns a row that fits 80 columns. The outcome has no column, and is shown first if it is unusual."""
-    place = "/".join(filter(None, (record.bucket, record.target)))
+    target = "/".join(filter(None, (record.bucket, record.target)))
     what = " ".join(
         filter(
             None,
-            ("" if record.outcome == "ok" else f"{record.outcome}:", record.action, place, _describe_grant(record)),
+            ("" if record.outcome == "ok" else f"{record.outcome}:", record.action, target, _describe_grant(record)),
         )
     )
     return (

@@ -40,7 +40,10 @@ A = TypeVar("A")
 
 
 def write_identity(file: Path) -> str:
-    """Returns the recipient of a new identity. Raises AlreadyExists, StorageFailed."""
+    """Writes a new backup identity (private key) to `file`, and returns its recipient (public key).
+
+    Raises AlreadyExists or StorageFailed.
+    """
     if file.is_symlink() or file.exists():
         raise AlreadyExists(
             "backup.identity_exists",

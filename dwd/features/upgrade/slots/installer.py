@@ -90,7 +90,7 @@ def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
 
 
 def _begin(root: Path, origin: Origin) -> None:
-    """Keeps earlier work only if it was for the same wheels, and since the last boot: it was never synced."""
+    """Prepares the build directory. Earlier work is unsynced, so it is reused only for the same wheels and boot."""
     begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
     if portable.exists(begun) and (root / ORIGIN).read_bytes() == described:
         return

@@ -36,21 +36,21 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
     packages = [component for component in components if not component.cpe and _is_pin(component)]
     products, nvd = {component.cpe for component in components if component.cpe}, Nvd(online.nvd_url, retry_policy)
 
-    async def osv() -> list[Advisory]:
+    async def query_osv() -> list[Advisory]:
         advisories = await programs.audited(programs.located(online.pip_audit), packages, online.osv_url)
         return await _add_ratings(
             advisories, {"": partial(_fetch_osv_rating, online.osv_url, retry_policy), "CVE-": nvd.rating}
         )
 
-    async def index() -> list[Advisory]:
+    async def query_index() -> list[Advisory]:
         return await programs.yanked(programs.located(online.pip_audit), packages)
 
     invalid = (component for component in components if not component.cpe and component not in packages)
     known = AdvisorySet(
         doubts=tuple(f"{component} was not checked because it is not a valid pin" for component in invalid)
     )
-    known += await _query_source("OSV through pip-audit", osv)
-    known += await _query_source("the package index through pip", index)
+    known += await _query_source("OSV through pip-audit", query_osv)
+    known += await _query_source("the package index through pip", query_index)
     return known + await _query_source("NVD", partial(nvd.about, products)) if products else known
 
 

@@ -118,7 +118,7 @@ def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
 def _build_advisory(reported: _Vulnerability, package: Component) -> Advisory:
     subject = package.subject
     version = ordered(package.version, subject)
-    later = (fix for fix in reported.fix_versions if (place := ordered(fix, subject)) and version and place > version)
+    later = (fix for fix in reported.fix_versions if (parsed := ordered(fix, subject)) and version and parsed > version)
     fix = next(later, "")
     span = (
         VersionRange(first=package.version, fixed=fix)
