@@ -81,7 +81,7 @@ class Candidates:
         self._fitting = [replace(notation, doubt=why) for notation in self._fitting]
 
     def declared(self) -> Notation | None:
-        """Returns the notation for a declared type. What the options say holds even if the sample does not show it."""
+        """Returns the notation for a declared type. Explicit options apply even without evidence in the sample."""
         best = None if self.empty else self.best()
         if {notation.decimal for notation in self._offered} == {"", ","} and not (best and best.decimal):
             return next(notation for notation in self._offered if notation.decimal)

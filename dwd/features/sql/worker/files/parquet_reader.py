@@ -146,7 +146,7 @@ def _bind_different(source: Source, schemas: Mapping[File, _Schema]) -> None:
 
 
 def _require_comparable(source: Source, name: str, files_by_kind: Mapping[str, File]) -> None:
-    """Refuses truth values and durations beside other types, because DuckDB would take them for plain numbers."""
+    """Rejects booleans or durations mixed with other types, because DuckDB would treat them as numbers."""
     examples = [f"{kind} in {file.path}" for kind, file in files_by_kind.items() if kind != "null"]
     is_special = any(kind == "bool" or "duration[" in kind for kind in files_by_kind)
     if len(examples) > 1 and is_special and source.usage.needs(name):

@@ -54,7 +54,7 @@ class Usage:
         return not self._ordered_names.isdisjoint((column.lower(), _ALL))
 
     def sorted_positions(self, table: str) -> set[int]:
-        """Returns the columns, counted from 1, that it orders by number or under an alias such as `t(a, b)`."""
+        """Returns the table's 1-based columns that are sorted by position, or by an alias such as `t(a, b)`."""
         return self._positions_by_table.get(table.lower(), set())
 
     @cached_property

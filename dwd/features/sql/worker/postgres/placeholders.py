@@ -54,7 +54,7 @@ def require_named_columns(checked: Checked) -> None:
 
 
 def with_numbers(checked: Checked) -> Checked:
-    """Gives a value to digits and fractions, as in round(x, $1). The type of the result does not depend on it."""
+    """Sets dummy values where DuckDB needs them to bind, as in round(x, $1). The result type is unaffected."""
     calls = [node for node in nodes(checked.tree) if function_name(node) in _CONSTANT_FROM]
     needed = [part for call in calls for part in arguments(call)[_CONSTANT_FROM[function_name(call)] :]]
     names = {node["identifier"] for part in needed for node in nodes(part) if node.get("class") == "PARAMETER"}

@@ -47,8 +47,8 @@ class PostgresEncoder:
         self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = spread(self._binary, len(self._kinds))
-        each = zip(map(_flatten, columns_of(relation), relation.types), self._types, self._binary, strict=True)
-        return relation.project(*(_prepare(column, str(kind), binary=binary) for column, kind, binary in each))
+        columns = zip(map(_flatten, columns_of(relation), relation.types), self._types, self._binary, strict=True)
+        return relation.project(*(_prepare(column, str(kind), binary=binary) for column, kind, binary in columns))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
@@ -61,8 +61,10 @@ class PostgresEncoder:
 
     def values(self, batch: pa.RecordBatch) -> list[Values]:
         """Returns the bytes of each value, column by column."""
-        each = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
-        return [_written(_restore_json(column, source), kind, binary=binary) for column, source, kind, binary in each]
+        columns = zip(batch.columns, self._types, self._kinds, self._binary, strict=True)
+        return [
+            _written(_restore_json(column, source), kind, binary=binary) for column, source, kind, binary in columns
+        ]
 
     def finish(self) -> bytes:
         return b""
@@ -132,7 +134,7 @@ def _written(values: Values, kind: PgType, *, binary: bool) -> Values:
 
 
 def _big_endian(numbers: Values) -> Values:
-    """Returns the bytes of each number. Those of a NULL mean nothing."""
+    """Returns each number's big-endian bytes. The bytes of a NULL are undefined."""
     width = numbers.type.byte_width
     swapped = array.array(_ARRAY_CODES[width])
     swapped.frombytes(

@@ -13,11 +13,15 @@ from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copied, digits_of, fill
 
 _LOW_DIGITS: LiteralString = "$1 % 100000000000000"
-"""Ten billion squares of these fit into a HUGEINT."""
+"""Keeps a value's lowest 14 digits, so that the sum of ten billion squares fits into a HUGEINT."""
 _SAME_HIGH_DIGITS: LiteralString = "$1 // 100000000000000 = $2 // 100000000000000"
 _VARIANCE: LiteralString = """CASE WHEN $1 > $5 AND $4
     THEN (($3 - $2 // $1 * ($2 + $2 % $1))::DOUBLE - pow(($2 % $1)::DOUBLE, 2) / $1) / ($1 - $5) / $6 END"""
-"""Takes the count, the sum, the sum of squares, whether these suffice, 1 for a sample, and the square of the unit."""
+"""The variance formula.
+
+Its arguments are the count, the sum, the sum of squares, whether those sums suffice, 1 for a sample variance, and the
+square of the unit.
+"""
 _SPREAD_SCALE_MAX = 9
 
 

@@ -16,7 +16,7 @@ from dwd.features.sql.worker.syntax.expressions import call, cast, constant, dig
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _EXACT = frozenset({"int", "decimal", "numeric"})
-"""PostgreSQL computes with these in decimal digits."""
+"""The kinds that PostgreSQL computes with in exact decimal arithmetic."""
 _QUICK_SCALE_MAX = 3
 """A quotient that is rounded to more decimals passes through text, because a cast would add binary noise."""
 _OPERATORS = frozenset("+-*/")
@@ -54,8 +54,8 @@ def _translate_operator(context: Context, left: Node, right: Node) -> Node:
         left, right = fill(_NARROWED, left), fill(_NARROWED, right)
     elif name == "*" and kinds <= {"int", "decimal"} and 0 < max(widths) <= 18 < sum(side or 10 for side in widths):
         # DuckDB would keep the product within 18 digits.
-        each = zip((left, right), widths, scales, strict=True)
-        left, right = (cast(side, f"DECIMAL(19,{scale})") if width else side for side, width, scale in each)
+        factors = zip((left, right), widths, scales, strict=True)
+        left, right = (cast(side, f"DECIMAL(19,{scale})") if width else side for side, width, scale in factors)
     may_overflow = name in _OPERATORS and kinds <= _NUMBERS and not kinds.isdisjoint({"float", "real"})
     return call(name, left, right, like=context.node) | {"may_overflow": may_overflow}
 
@@ -91,13 +91,13 @@ def _translate_width_bucket(context: Context, *given: Node) -> Node:
 
 def _coerce(context: Context, node: Node, other: Node) -> Node:
     """Gives an untyped operand the type of the other operand."""
-    is_open = "identifier" in node and context.is_null(node)
-    if not (is_open or context.is_untyped(node)):
+    is_unbound = "identifier" in node and context.is_null(node)
+    if not (is_unbound or context.is_untyped(node)):
         return node
     kind = context.kind(other)
     target = "DECIMAL(18,3)" if kind in {"decimal", "numeric"} else context.type_of(other)
     if kind in _NUMBERS:
-        return cast(node, target) if is_open else typed(context, node, target)
+        return cast(node, target) if is_unbound else typed(context, node, target)
     is_difference = function_name(context.node) == "-" and kind in {"date", "timestamp", "timestamptz"}
     return typed(context, node, target) if is_difference else node
 

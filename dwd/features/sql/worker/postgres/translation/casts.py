@@ -111,7 +111,7 @@ def significant(context: Context, node: Node, scale: int = 0) -> Node:
 
 
 def whole(context: Context, name: str, node: Node) -> Node:
-    """Returns a `numeric` after round, trunc, floor or ceil."""
+    """Applies the function `name` (round, trunc, floor or ceil) to a `numeric`, after removing its rounding error."""
     return call(name, round_digits(context, node))
 
 
@@ -189,8 +189,8 @@ def _to_array(context: Context, node: Node) -> Node | None:
             return child
     if context.kind(child) == "array" and '"NULL"' not in context.type_of(child):
         variable = element_of(context.type_of(child))
-        each = translate_cast(context, scalar | {"child": variable})
-        if each and not (each.get("child") is variable and context.kind(each) == "text"):
-            return for_each(child, each)
+        converted = translate_cast(context, scalar | {"child": variable})
+        if converted and not (converted.get("child") is variable and context.kind(converted) == "text"):
+            return for_each(child, converted)
     plain = null.get("type_expr", element)
     return node | {"child": child, "type_expr": node["type_expr"] | {"children": [plain]}}

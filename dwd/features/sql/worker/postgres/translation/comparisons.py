@@ -91,8 +91,8 @@ def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | 
         return node
 
     if "THAN" not in how:
-        each = [connected("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others]
-        return fill("NOT $1" if "NOT" in how else "$1", connected("OR", *each))
+        row_tests = [connected("AND", *(test(_EQUAL, *pair) for pair in zip(left, row, strict=True))) for row in others]
+        return fill("NOT $1" if "NOT" in how else "$1", connected("OR", *row_tests))
     *pairs, last = zip(left, others[0], strict=True)
     result = test(how, *last)
     for pair in reversed(pairs):

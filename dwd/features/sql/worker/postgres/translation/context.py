@@ -63,7 +63,7 @@ class Context(TypedTree):
         )
 
     def kind(self, node: Node) -> str:
-        """Returns PostgreSQL's type in outline, such as "int", "float", "text", "date" or "array", or "" if unknown.
+        """Returns the PostgreSQL type category, such as "int", "float", "text", "date" or "array", or "" if unknown.
 
         "decimal" is a `numeric` that DuckDB holds exactly, and "numeric" is one that it holds as a DOUBLE.
         """
@@ -195,7 +195,7 @@ def branches(node: Node) -> list[Node]:
 
 
 def template(sql: LiteralString) -> Callable[..., Node]:
-    """Returns the rule that puts the arguments in the places of $1, $2 and so on."""
+    """Returns a rule that substitutes its arguments for $1, $2 and so on in `sql`."""
     return lambda _, *given: fill(sql, *given)
 
 
@@ -209,7 +209,7 @@ def kind_of(name: str) -> str:
 
 
 def as_kind(kind: str, node: Node) -> Node:
-    """Notes PostgreSQL's type of a node where DuckDB's type does not tell it."""
+    """Returns the node annotated with its PostgreSQL type, for cases where DuckDB's type does not show it."""
     return node | {"postgres_kind": kind}
 
 

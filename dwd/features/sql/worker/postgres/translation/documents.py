@@ -33,7 +33,7 @@ _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{'
     WHEN contains($2::VARCHAR, $1) THEN $1 WHEN json_type(json_extract($2, $3)) = 'VARCHAR' THEN $1
     WHEN contains($2::VARCHAR, {_SPACED}) THEN {_SPACED} WHEN $4 = 'json_extract' THEN $1
     ELSE '#data: this part of a json value would lose its spaces or escapes; cast the value to jsonb'::INT::TEXT END"""
-"""DuckDB extracts compact JSON, and PostgreSQL the text as the document has it."""
+"""Restores the original spelling. DuckDB extracts compact JSON, but PostgreSQL keeps the document's text."""
 
 
 def normalized(context: Context, node: Node) -> Node:
