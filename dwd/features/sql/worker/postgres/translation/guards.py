@@ -35,12 +35,12 @@ GUARD_NODES_MAX = 20_000
 _MAY_FAIL = re.compile(r"//?|%|error|ln|log\d*|sqrt|strptime|make_\w+|->>?")
 _FILTERS = frozenset({"where_clause", "condition", "having"})
 _LIMITS = frozenset({"limit", "offset"})
-_GOES_ON: Mapping[str, LiteralString] = {
+_CONTINUE_CONDITIONS: Mapping[str, LiteralString] = {
     "CONJUNCTION_AND": "$1 IS NOT FALSE",
     "CONJUNCTION_OR": "$1 IS NOT TRUE",
     "OPERATOR_COALESCE": "$1 IS NULL",
 }
-"""What must hold for an operand so that the next one is evaluated."""
+"""For each operator, the condition on an operand under which the next operand is evaluated."""
 Guards = tuple[Node, ...]
 
 
@@ -57,7 +57,7 @@ def guard_aggregates(context: Context) -> None:
 
 def guard_subqueries(context: Context) -> None:
     context.tree = copied(context.tree)  # a rule may have put one node in several places, with different guards
-    guardian = _GuardInserter(context)
+    inserter = _GuardInserter(context)
     queries = [node for node in nodes(context.tree) if node.get("type") in {"SELECT_NODE", "JOIN"}]
     for query in reversed(queries):  # inner ones first, because a guarded subquery is copied
         keys = (node for node in group_keys(query) if node["class"] not in {"CONSTANT", "COLUMN_REF"})
@@ -65,7 +65,7 @@ def guard_subqueries(context: Context) -> None:
         for field, part in children(query):
             for expression in [part] if "class" in part else operands(part) if field == "modifiers" else []:
                 for node in _split_conjuncts(expression) if field in _FILTERS else [expression]:
-                    guardian.visit(query if field == "where_clause" else grouped, node, ())
+                    inserter.visit(query if field == "where_clause" else grouped, node, ())
 
 
 def _split_conjuncts(condition: Node) -> list[Node]:
@@ -199,19 +199,19 @@ class _GuardInserter:
 def _guarded_operands(node: Node) -> Iterator[tuple[Node, Guards]]:
     """Yields each operand with the conditions under which PostgreSQL evaluates it."""
     passed: Guards = ()
-    if node.keys().isdisjoint({"query_location", "is_guard"}):  # PostgreSQL does not know the conditions of a rule
+    if node.keys().isdisjoint({"query_location", "is_guard"}):  # conditions that a rule generated are not guards
         yield from ((operand, passed) for operand in operands(node))
         return
     if node["class"] == "CASE":
         for check in node["case_checks"]:
             yield check["when_expr"], passed
             yield check["then_expr"], (*passed, check["when_expr"])
-            passed += (fill(_GOES_ON["CONJUNCTION_OR"], check["when_expr"]),)
+            passed += (fill(_CONTINUE_CONDITIONS["CONJUNCTION_OR"], check["when_expr"]),)
         yield node["else_expr"], passed
         return
     for operand in operands(node):
         yield operand, passed
-        passed += (fill(_GOES_ON[node["type"]], operand),) if node["type"] in _GOES_ON else ()
+        passed += (fill(_CONTINUE_CONDITIONS[node["type"]], operand),) if node["type"] in _CONTINUE_CONDITIONS else ()
 
 
 def _apply_guards(guards: Guards, value: Node) -> Node:

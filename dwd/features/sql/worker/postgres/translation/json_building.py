@@ -43,7 +43,7 @@ def _encode(context: Context, value: Node) -> Node:
         case "array":
             return _encode_array(context, value, name, ",")
         case "struct" | "tuple" if '"NULL"' not in name:
-            pairs = [(constant(key), one) for key, one in fields_of(context, value).items()]
+            pairs = [(constant(key), field) for key, field in fields_of(context, value).items()]
             return fill("CASE WHEN $1 IS NOT NULL THEN $2 END", value, _encode_object(context, pairs, ":", ","))
         case "timestamp" | "timestamptz":
             value = fill(r"regexp_replace(replace($1::VARCHAR, ' ', 'T'), '[+-]\d\d$', '\0:00')", value)

@@ -1,6 +1,6 @@
 """Keeps the digits of numbers in JSON, which DuckDB's functions would pass through a double.
 
-In a document with a number that would change, the numbers pass as strings that begin with the character zero.
+In a document with a number that would change, the numbers pass as strings that begin with a NUL character.
 PostgreSQL extracts no such string.
 """
 
@@ -43,5 +43,5 @@ def protected(document: Node, path: Node | None = None) -> Node:
 
 
 def restored(part: Node) -> Node:
-    """Returns the text of what was extracted from a protected document, as JSON or as a string."""
+    """Undoes `protected` on an extracted value, and returns its text as JSON or as a string."""
     return fill(r"""regexp_replace($1::VARCHAR, '^\x00([-+.\deE]+)$|"\\u0000([-+.\deE]+)"', '\1\2', 'g')""", part)

@@ -83,7 +83,7 @@ def typed(context: Context, node: Node, target: str) -> Node:
 
 
 def read(context: Context, text: str, target: str, origin: Node) -> Node:
-    """Returns the value of a text as DuckDB's type `target`. A decimal gets the scale that it needs."""
+    """Parses `text` into a node of DuckDB's type `target`. A decimal gets the scale that it needs."""
     kind = kind_of(target)
     try:
         if kind == "array" and text.lstrip().startswith("{"):

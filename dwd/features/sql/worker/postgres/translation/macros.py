@@ -17,10 +17,10 @@ _CORRECT_SUM: LiteralString = f"""lambda "#s": CASE
     WHEN abs("#s"[1]) * 4 >= "#s"[2] OR "#s"[2] NOT BETWEEN 1e-280 AND 1e14 THEN "#s"[1]
     ELSE round("#s"[1], CASE WHEN abs("#s"[1] - round("#s"[1], 13 - {_MAGNITUDE})) < "#s"[2] * 7e-16 THEN 13
         WHEN abs("#s"[1]) * 1000 < "#s"[2] THEN 14 ELSE 20 END - {_MAGNITUDE}) END"""
-"""Takes a sum and the size of its terms.
+"""A lambda that corrects a sum, given the sum and the magnitude of its terms.
 
 Where terms cancel, their rounding errors move into the first 14 digits: 1.0005 - 1 is 0.00049999999999994. Such a sum
-becomes the decimal that lies within those errors. Without one, it drops the digits that its terms did not have.
+becomes the decimal that lies within those errors. If there is none, it drops the digits that its terms did not have.
 """
 _DEFINITIONS: Mapping[str, LiteralString] = {
     # Rounds to 14 significant digits, but keeps the whole digits below 9e15. round() is exact only up to 22 decimals.
@@ -46,7 +46,7 @@ _DEFINITIONS: Mapping[str, LiteralString] = {
 
 
 def call_macro(context: Context, name: str, *given: Node) -> Node:
-    """Returns a call of the macro, and defines that at its first use."""
+    """Returns a call of the macro, and defines the macro on first use."""
     if name not in context.macros:
         context.connection.execute(_DEFINITIONS[name])
         context.macros.add(name)

@@ -20,7 +20,7 @@ def without_overflow(query: Node) -> Node:
         return query
     keys = {_outline(key) for part in nodes(query) for key in group_keys(part)}
 
-    def chain(node: Node, terms: list[Node]) -> Node:
+    def collect_chain(node: Node, terms: list[Node]) -> Node:
         """Collects a chain of operators to check once, and appends its operands to `terms`.
 
         A chain ends at a GROUP BY key, which must look the same everywhere. It also ends at a divisor, where an
@@ -28,20 +28,20 @@ def without_overflow(query: Node) -> Node:
         """
         given = []
         for index, part in enumerate(arguments(node)):
-            is_inner = all(each.get("may_overflow") and each.get("is_operator") for each in (node, part))
+            is_inner = all(item.get("may_overflow") and item.get("is_operator") for item in (node, part))
             if is_inner and (function_name(node), index) != ("/", 1) and not (keys and _outline(part) in keys):
-                given.append(chain(part, terms))
+                given.append(collect_chain(part, terms))
             else:
-                given.append(mapped(part, checked))
+                given.append(mapped(part, add_check))
                 terms.append(given[-1])
-        rest = mapped(node | {"arguments": [], "alias": "", "may_overflow": False}, checked)
+        rest = mapped(node | {"arguments": [], "alias": "", "may_overflow": False}, add_check)
         return call(node["function_name"], *given, like=rest)
 
-    def checked(node: Node) -> Node | None:
+    def add_check(node: Node) -> Node | None:
         if not node.get("may_overflow"):
             return None
         terms: list[Node] = []
-        value = chain(node, terms)
+        value = collect_chain(node, terms)
         tests = [fill("isfinite($1::DOUBLE)", part) for part in terms]
         test = fill("NOT isfinite($1)", value)
         if node.get("is_operator"):
@@ -52,7 +52,7 @@ def without_overflow(query: Node) -> Node:
             test, terms = connected("AND", test, call("bool_and", *tests, like=value | {"distinct": False})), []
         return evaluating_once(fill(_CHECKED, test, value), terms) | {"alias": node.get("alias", "")}
 
-    return mapped(query, checked)
+    return mapped(query, add_check)
 
 
 def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:

@@ -14,7 +14,7 @@ from dwd.features.sql.worker.syntax.expressions import call, constant, evaluatin
 
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
 _QUANTIFIER = re.compile(r"([*+?]|\{\d++,\d*+\})(\??)|\{\d++\}\??|" + _PIECE.pattern, re.DOTALL)
-"""Matches any piece. For a quantifier, the groups hold it and the mark that makes it non-greedy."""
+"""Matches any token of a pattern. For a quantifier, group 1 is the quantifier and group 2 its non-greedy mark."""
 _IN_BRACKETS = re.compile(r"\\.|\[:\w+:\]", re.DOTALL)
 _MODES = re.compile(r"\A(?:\(\?\w+\))+")
 _WORDS = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))(?<!\\\()\w++(?>\|\w++)++(?=\)|$)")
@@ -228,12 +228,14 @@ def _expand(pattern: str, mark: str) -> tuple[list[str], list[str]]:
             groups[-1].append([])
         elif piece == ")" and groups[1:]:
             alternatives = groups.pop()
-            each = _take_bounded(f"(?:{''.join(choice)})" for branch in alternatives for choice in product(*branch))
+            expansions = _take_bounded(
+                f"(?:{''.join(choice)})" for branch in alternatives for choice in product(*branch)
+            )
             widths = set(map(len, alternatives))
             if len(widths) == 1 and all(characters.issuperset(atom) for branch in alternatives for atom in branch):
-                each = [f"(?:{'|'.join(each)})"]  # alternatives of one length do not compete
-                characters.update(each if widths == {1} else ())
-            groups[-1][-1].append(each)
+                expansions = [f"(?:{'|'.join(expansions)})"]  # alternatives of one length do not compete
+                characters.update(expansions if widths == {1} else ())
+            groups[-1][-1].append(expansions)
         elif atoms and (match[1] or (piece[0] == "{" and piece[1:])):
             quantifier, atom = match[1] or piece.rstrip("?"), atoms.pop()
             is_character = characters.issuperset(atom)

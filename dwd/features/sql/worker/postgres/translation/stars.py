@@ -20,9 +20,9 @@ from dwd.features.sql.worker.syntax.scopes import Scope, alias_of, first_select,
 
 class _Column(NamedTuple):
     name: str
-    """Its name in PostgreSQL."""
+    """The column's name in PostgreSQL."""
     path: tuple[str, ...]
-    """How DuckDB refers to it."""
+    """The column's qualified name in DuckDB."""
 
 
 def expand_stars(context: Context, query: Node) -> None:
@@ -44,8 +44,8 @@ def expand_stars(context: Context, query: Node) -> None:
         renamed = {fold(entry.name) for entry in columns if renames and entry.name != entry.path[-1]}
         if renamed or needs_rounding or (columns and merges):
             _require_clear_order(query, renamed)
-            each = (column(*entry.path) | {"alias": entry.name if renames else entry.path[-1]} for entry in columns)
-            items[index : index + 1] = [entry | {"scope": query["scope"]} for entry in each]
+            expanded = (column(*entry.path) | {"alias": entry.name if renames else entry.path[-1]} for entry in columns)
+            items[index : index + 1] = [entry | {"scope": query["scope"]} for entry in expanded]
             query.get("postgres_names", [])[index : index + 1] = [entry.name for entry in columns]
 
 
@@ -57,7 +57,7 @@ def _merges_keys(source: Node) -> bool:
 
 
 def _may_repeat_names(context: Context, result: Node) -> bool:
-    """Looks only at the syntax of the subqueries, so that most queries need no binding."""
+    """Returns whether a subquery may have duplicate column names. It checks only syntax, to avoid binding."""
     for node, _ in context.scopes.order:
         if (names := node.get("postgres_names")) and node["scope"] != result["scope"]:
             is_wider = names[1:] or node["from_table"]["type"] == "JOIN"
