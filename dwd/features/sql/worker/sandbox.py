@@ -30,7 +30,7 @@ NICE = 10
 OPEN_FILES_MAX = 256
 THREADS_MAX = 1024
 UNTOUCHED_BYTES = 2 * GIB
-"""Room for what a process maps and never fills: stacks of threads, and the reserves of allocators."""
+"""The allowance for memory that is mapped but never used, such as thread stacks and allocator reserves."""
 FIRST_USER = 0x7000_0000
 """A worker's user is this plus its pid. Distributions and container runtimes leave that range alone."""
 NOBODY = 65534

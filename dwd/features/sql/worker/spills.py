@@ -3,7 +3,7 @@
     file  = pages, each at a multiple of STORED_BYTES
     page  = [nonce 12] [PAGE_BYTES under AES-256-GCM, bound to the file's name and the page's number] [tag 16]
 
-Invariant: the key is only in the memory of one query's process, so nothing opens the files once that has ended.
+Invariant: the key is only in the memory of one query's process, so nothing can decrypt the files after it exits.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ STORED_BYTES = NONCE_BYTES + PAGE_BYTES + 16
 
 
 class Spills(AbstractFileSystem):  # type: ignore[misc]
-    """Has the methods of fsspec that DuckDB needs for temporary files. They lie in the working directory."""
+    """An encrypting fsspec file system for DuckDB's temporary files, which it stores in the working directory."""
 
     protocol = "spill"
     cachable = False

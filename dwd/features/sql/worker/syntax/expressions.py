@@ -18,7 +18,7 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import PLAIN_SELECT, children, function_name, nodes, parse
 
 REPEATED_NODES_MAX = 40
-"""A template repeats no larger operand, so that nested templates do not grow exponentially."""
+"""The largest operand, in nodes, that a template may repeat. It stops nested templates from growing exponentially."""
 PRINTED_DEPTH_MAX = 100
 STAR: Node = {"class": "STAR", "type": "STAR"}
 _VOLATILE = frozenset({"random", "uuid", "uuidv4", "uuidv7", "gen_random_uuid"})
@@ -39,7 +39,7 @@ def literal_of(node: Node, kind: str) -> str | None:
 
 
 def call(name: str, *given: Node, like: Node | None = None) -> Node:
-    """Returns a call. It has the DISTINCT, ORDER BY, FILTER and OVER of the call `like`."""
+    """Builds a function call node. It copies DISTINCT, ORDER BY, FILTER and OVER from the call `like`."""
     plain: Node = {"class": "FUNCTION", "type": "FUNCTION", "order_bys": {"type": "ORDER_MODIFIER"}}
     return (unannotated(like) if like else plain) | {
         "function_name": name,

@@ -52,7 +52,7 @@ class Scope:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Place:
-    """Where a node stands: the field of its query or table, and the expressions around it, the nearest last."""
+    """A node's position: its clause, and its enclosing expressions with the innermost last."""
 
     clause: str = ""
     parents: tuple[Node, ...] = ()
@@ -224,7 +224,7 @@ def group_keys(query: Node) -> list[Node]:
 
 
 def with_items(query: Node, keys: list[Node]) -> list[Node]:
-    """Returns the keys of GROUP BY or ORDER BY, and the columns that they give by name or number."""
+    """Returns the GROUP BY or ORDER BY keys, followed by the select items that they refer to by name or number."""
     named = {literal_of(key, "INTEGER") or fold(".".join(key.get("column_names", ()))) for key in keys} - {""}
     items = enumerate(query.get("select_list", ()), 1)
     return [*keys, *(item for index, item in items if named & {str(index), fold(name_of(item))})]

@@ -53,16 +53,24 @@ def _describe_filter(scan: Scan) -> list[str]:
 
 
 def _describe_range(column: str, values: Range) -> str:
-    def shown(value: bytes) -> str:
+    def format_value(value: bytes) -> str:
         if column == "time":
             return format_instant(time_of(value))
         return repr(value.decode(errors="replace"))
 
     first, end = values
     if values.is_point:
-        return f"is {shown(first)}"
+        return f"is {format_value(first)}"
     if column != "time" and values == beginning(first):
-        return f"starts with {shown(first)}"
-    start = f"after {shown(first[:-1])}" if column != "time" and first.endswith(b"\0") else f"from {shown(first)}"
-    stop = f"through {shown(end[:-1])}" if column != "time" and end.endswith(b"\0") else f"before {shown(end)}"
+        return f"starts with {format_value(first)}"
+    start = (
+        f"after {format_value(first[:-1])}"
+        if column != "time" and first.endswith(b"\0")
+        else f"from {format_value(first)}"
+    )
+    stop = (
+        f"through {format_value(end[:-1])}"
+        if column != "time" and end.endswith(b"\0")
+        else f"before {format_value(end)}"
+    )
     return " ".join(words for words, wanted in ((start, first), (stop, end != LAST)) if wanted)

@@ -50,7 +50,7 @@ def as_text(context: Context, node: Node) -> Node:
 
 
 def output(context: Context, node: Node) -> Node:
-    """Returns the text of a value."""
+    """Returns an expression that formats the value as PostgreSQL's output function would."""
     kind = context.kind(node)
     if kind == "decimal" and branches(node) and not context.is_grouped:  # each branch has its own scale
         texts = {id(branch): output(context, branch) for branch in branches(node)}
