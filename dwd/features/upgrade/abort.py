@@ -20,7 +20,7 @@ REASON_CHARACTERS_MAX = 600
 
 
 async def held(context: UpgradeContext, job: RunningJob) -> Upgrade:
-    """Returns the upgrade that the job works on. Raises Conflict where another job has taken it, or it has stopped."""
+    """Returns the job's upgrade. Raises Conflict if another job has taken it over, or if it has stopped."""
     upgrade = await context.store.require_newest()
     require_held_by(upgrade, job.id)
     if upgrade.phase is Phase.STOPPED:

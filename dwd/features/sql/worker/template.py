@@ -32,8 +32,8 @@ class Template:
         self._workers: dict[int, int] = {}
         self._dying: dict[int, int] = {}
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for left in directory.iterdir():  # a node that was killed could not clean up
-            shutil.rmtree(left, ignore_errors=True)
+        for leftover in directory.iterdir():  # a node that was killed could not clean up
+            shutil.rmtree(leftover, ignore_errors=True)
         self._directory = directory / str(os.getpid())
         self._directory.mkdir(mode=0o700, exist_ok=True)
 
@@ -69,7 +69,7 @@ class Template:
                 self._run_worker(number, descriptors)
             self._workers[number] = process
         except OSError:
-            traceback.print_exc()  # for the daemon's log; the daemon itself sees the line close
+            traceback.print_exc()  # for the daemon's log; the daemon itself sees the socket close
         finally:
             for descriptor in descriptors:
                 os.close(descriptor)

@@ -1,7 +1,7 @@
 """Turns a condition into a filter that admits at least the rows for which the condition is true.
 
 Invariant: a column is narrowed only by a test that is never true for NULL. So a filter holds behind outer joins too.
-Whatever is not understood admits every row, also below NOT.
+An unrecognized condition admits every row, even under NOT.
 """
 
 from __future__ import annotations
@@ -142,7 +142,7 @@ def _to_filter(test: Test | None, *, negated: bool) -> Filter:
     column, ranges, exact = test
     if (negated and not exact) or any(len(value) > VALUE_BYTES_MAX for span in ranges for value in span):
         return EVERY_ROW
-    if negated and not ranges:  # NULL is among no values, so NOT is true for it
+    if negated and not ranges:  # NOT IN an empty list is true even for NULL
         return EVERY_ROW
     ranges = complement(ranges) if negated else ranges
     return _widen_to_fit(({column.name: ranges},)) if ranges else ()

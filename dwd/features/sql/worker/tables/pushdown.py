@@ -27,7 +27,7 @@ _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
 """In other kinds, such as ASOF and POSITIONAL, the partner of a row depends on the other rows."""
 _SHOWS_RIGHT = frozenset({"INNER", "LEFT", "RIGHT", "FULL", "OUTER"})
 _DROPS_RIGHT = frozenset({"INNER", "LEFT", "SEMI", "ANTI"})
-"""A row of the right table for which ON is never true plays no part in these joins."""
+"""The join types that ignore a right-hand row for which ON is never true."""
 _ALL = {"class": "STAR", "type": "STAR", "columns": True}
 _BUCKET = Column(name="bucket", type=TEXT)
 
@@ -41,7 +41,7 @@ class _Use:
     conditions: tuple[Node, ...]
     """Rows that fail any of these conditions cannot affect the result."""
     shares_names: bool = False
-    """USING makes one column of two, so a name without its table may mean another's value."""
+    """Whether USING merges columns, so that an unqualified name may refer to another table's value."""
 
     @property
     def alias(self) -> str:
