@@ -45,7 +45,7 @@ async def call(
 
 
 def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
-    """Returns None for a step that only logs. A runbook names a remote, never an address. Raises NotFound."""
+    """Returns the step's webhook, or None if it only logs. Runbooks name remotes, never URLs. Raises NotFound."""
     if not (name := str(task.input["to"])):
         return None
     webhook = webhooks(name) if re.fullmatch(r"[\w.-]+(/[\w-][\w.-]*)*", name, re.ASCII) else None

@@ -1,4 +1,4 @@
-"""What runbooks work with on a node."""
+"""Defines the dependencies of runbooks on a node."""
 
 from __future__ import annotations
 

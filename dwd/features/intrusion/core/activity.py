@@ -97,7 +97,7 @@ class ActivityCounts:
         return bool(self._failures) or any(use.deletes or use.scrambled for use in self._uses.values())
 
     def use(self, who: str, credential: str, address: str, bucket: str, presigned: bool, harmful: bool = False) -> Use:
-        """Returns the row in which to count a request. A `harmful` one has deleted, scrambled or changed access."""
+        """Returns the row that counts a request. `harmful` marks deletes, ransomware writes and access changes."""
         row = (who, credential, address, bucket, presigned)
         if (existing := self._uses.get(row)) is not None:
             return existing

@@ -18,12 +18,12 @@ class Method:
     answers: frozenset[str]
     reads: bool
     validate: Callable[[Mapping[str, Any]], object]
-    """Raises InvalidArgument unless this JSON is a request of the method."""
+    """Raises InvalidArgument unless the JSON is a valid request for the method."""
 
 
 @frozen
 class Verbs:
-    """The kinds of jobs ("node.drain") and the methods ("Admin/CreateBucket") that there are."""
+    """The job kinds ("node.drain") and API methods ("Admin/CreateBucket") that runbooks can use."""
 
     jobs: frozenset[str]
     methods: Mapping[str, Method]
@@ -31,7 +31,7 @@ class Verbs:
 
 @frozen
 class Actor:
-    """An operator or a token. `person` is the operator behind it, and is empty where that is no longer known."""
+    """An operator or token. `person` is the operator responsible for it, or "" if that is no longer known."""
 
     name: str
     role: Role

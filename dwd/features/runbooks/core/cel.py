@@ -1,10 +1,10 @@
-"""Parses and evaluates CEL within bounds. Loading this takes long, so it is imported at first use.
+"""Parses and evaluates CEL with resource limits. This module is slow to load, so it is imported on first use.
 
-Every node of the syntax tree costs fuel, and so does every operand by its size. That bounds time and memory alike, and
-an expression that runs out on one node runs out on all.
+An evaluation has a cost budget, called fuel. Each syntax tree node uses fuel, and so does each operand by its size.
+This bounds both time and memory, and an expression that exceeds the budget does so on every cluster node.
 
-Hazard: the library hands operators to Python, where `'a' * 9999999999` means something, and it quotes errors inside
-errors, which doubles their length each time. Both are shut off here.
+Hazard: the library delegates operators to Python, which accepts `'a' * 9999999999`. It also quotes errors inside
+errors, which doubles their length each time. Both behaviors are disabled here.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from dwd.features.runbooks.core.yield_hook import YIELD_HOOK
 
 CHARACTERS_MAX = 1_000
 BACKSLASHES_MAX = 12
-"""The library's pattern for strings takes twice as long with each one, where the closing quote is missing."""
+"""Each backslash doubles the time that the library's regex takes on an unterminated string."""
 DEPTH_MAX = 130
 FUEL = 200_000
 ERROR_FUEL = 200
 YIELD_FUEL = 200
 PATTERN_BYTES_MAX = 128 * 1024
-"""Bounds a compiled pattern. The library allows 8 MiB, and keeps 128 of them."""
+"""The memory limit of a compiled regex. By default the library allows 8 MiB each, and caches 128 of them."""
 MATCHED_CHARACTERS_MAX = 8 * 1024
 CHARACTERS_A_FUEL = 16
 MACROS = frozenset({"all", "exists", "exists_one", "filter", "map"})
@@ -43,12 +43,12 @@ FUNCTIONS = frozenset(
 
 @lru_cache(maxsize=256)
 def references(text: str) -> frozenset[tuple[str, str]]:
-    """Returns each free variable with the field that is taken of it, if any. Raises InvalidArgument."""
+    """Returns a (variable, field) pair for each free variable. The field may be "". Raises InvalidArgument."""
     return frozenset(_find_references(_parse(text), frozenset(), 0))
 
 
 def evaluate(text: str, variables: Mapping[str, Any]) -> Any:
-    """Returns the value as JSON has it. Raises InvalidArgument."""
+    """Evaluates the expression to a JSON value. Raises InvalidArgument."""
     try:
         values = {name: json_to_cel(value) for name, value in variables.items()}
         return _to_json_value(_Metered(_parse(text), Activation(functions=_CUSTOM_FUNCTIONS), _Fuel()).evaluate(values))

@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 
 SOURCE_BYTES_MAX = 24 * 1024
 WEIGHT_MAX = 4 * SOURCE_BYTES_MAX
-"""Bounds the document with its aliases written out."""
+"""The maximum size of the document after its aliases are expanded."""
 NODE_WEIGHT = 8
 DEPTH_MAX = 24
 _CONTROL_CHARACTER_ERROR = "control characters are not allowed"

@@ -1,7 +1,7 @@
-"""Says what a run does next, from its runbook and the records of its steps alone.
+"""Computes a run's next steps from only its runbook and its step records.
 
-There is no program counter. Each turn walks the runbook from its beginning, past the steps that have ended, so any
-node that reads the records comes to the same place.
+There is no program counter. Each turn walks the runbook from the start and skips finished steps, so any node that reads
+the records reaches the same position.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from dwd.features.runbooks.core.templates import (
 
 ITEMS_MAX = 100
 PLACES_MAX = 500
-"""Bounds the steps that all loops of a run make together."""
+"""The maximum total number of steps that the loops of a run expand to."""
 TITLE_BYTES_MAX = 200
 TEXT_BYTES_MAX = 4 * 1024
 ERROR_BYTES_MAX = 500
@@ -267,7 +267,7 @@ def _list_ids(step: Step) -> list[str]:
 
 
 def _count_looped_steps(steps: tuple[Step, ...]) -> int:
-    """Counts the steps that stand in any loop."""
+    """Counts the steps that are inside a loop."""
     return sum(
         len(_list_ids(step)) if step.for_each else _count_looped_steps(step.children + step.on_failure + step.undo)
         for step in steps

@@ -1,7 +1,7 @@
 """Reads a runbook, and finds everything that is wrong with it before it runs. docs/runbooks.md has the language.
 
 Invariant: an expression names only steps that have ended before its own begins. So steps form no cycle, and an
-expression has the same value on whichever node evaluates it, and whenever.
+expression has the same value on every node and at any time.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ class Parameter:
 
 @frozen
 class Step:
-    """One step. `subject` is the verb, text or script that follows its action; `given` is its input, not yet filled."""
+    """A parsed step. `subject` is its job kind, method, text or script, and `given` is its unrendered input."""
 
     id: str
     action: Action
@@ -97,7 +97,7 @@ class State(StrEnum):
     PLANNED = "planned"
     """A dry run found no problem with the step."""
     UNSURE = "unsure"
-    """A dry run cannot judge it."""
+    """A dry run cannot tell whether the step would succeed."""
 
 
 OPEN = frozenset({State.RUNNING, State.WAITING, State.DOUBTFUL, State.RETRYING})

@@ -1,9 +1,9 @@
-"""Lets runbooks of dwd 1.1 wait for repair with `fully_redundant`.
+"""Keeps runbooks from dwd 1.1 working when they use `fully_redundant` to wait for repair.
 
-Since 1.2 that field is also false for single copies, which no repair changes. A runbook does not name its release, so
-the meaning follows from the check's place. It waits for repair if data was moved before it, and the next action has
-its own safety checks. Anywhere else it may guard single copies, and keeps its condition.
-The setting `heal.fully_redundant` can give every check the meaning of either release instead.
+Since 1.2, that field is also false for single copies, which repair never changes. Runbooks do not state their release,
+so a check's position decides its meaning. It waits for repair if an earlier step moved data and the next action has its
+own safety checks. Any other check may be protecting single copies, and is left unchanged. The setting
+`heal.fully_redundant` can instead give every check the meaning of either release.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _REPAIRED = (
 
 
 def update_repair_waits(steps: Sequence[Step]) -> tuple[Step, ...]:
-    """Returns the steps, with 1.1's meaning of `fully_redundant` in those that wait for repair."""
+    """Returns the steps, with the checks that wait for repair rewritten to 1.1's meaning of `fully_redundant`."""
     ordered = list(_flatten(steps))
     waits = {step.id for i, step in enumerate(ordered) if _waits_for_repair(step, ordered[:i], ordered[i + 1 :])}
     return tuple(_update_step(step, waits) for step in steps)

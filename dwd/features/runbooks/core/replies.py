@@ -30,7 +30,7 @@ def wanted(entry: Entry) -> str:
 
 
 def is_handed_out(entry: Entry) -> bool:
-    """Returns whether a dwctl has taken the step's script, and has not said yet how it ended."""
+    """Returns whether a dwctl process has claimed the step's script and not yet reported its result."""
     return entry.claimed and wanted(entry) == SCRIPT
 
 
@@ -77,7 +77,7 @@ def approved(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Adds an answer. It requires the starter's role, because it affects what runs with the starter's rights.
 
-    A script that was handed out takes an answer too: only a person can know that its dwctl has died.
+    A claimed script also accepts an answer, because only a person can know that its dwctl process has died.
     """
     if is_handed_out(entry):
         entry = in_doubt(entry, "the script did not report a result")
@@ -94,7 +94,7 @@ def answered(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 
 
 def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
-    """Notes that the script is handed out, which happens once."""
+    """Marks the script as claimed by a dwctl process. A script can be claimed only once."""
     _require_script(entry, starter, actor)
     if entry.claimed:
         raise Conflict("runbook.claimed", f"the script of {entry.path} has already been claimed")
@@ -104,13 +104,13 @@ def claimed(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
 
 
 def reported(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
-    """Adds how the script ended."""
+    """Records the script's result and output."""
     _require_claim(entry, starter, actor)
     return replace(entry, replies=(replace(reply, text=""),), output={"output": clipped(reply.text, TEXT_BYTES_MAX)})
 
 
 def abandoned(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) -> Entry:
-    """Notes that the script was stopped before its end."""
+    """Records that the script was interrupted, so its outcome is unknown."""
     _require_claim(entry, starter, actor)
     return in_doubt(entry, "the script was interrupted")
 

@@ -35,7 +35,7 @@ def concealed(value: Any, name: str, found: dict[str, str]) -> Any:
 
 
 def require_placed(request: Mapping[str, Any], *, of_job: bool) -> None:
-    """Raises InvalidArgument where a secret stands in an ordinary field, or an ordinary value in a secret one."""
+    """Raises InvalidArgument if a secret is in an ordinary field, or an ordinary value is in a secret field."""
     for name, value in request.items():
         if name in SECRET_FIELDS and not of_job:
             if value and not str(value).startswith(_MARK):
