@@ -60,7 +60,7 @@ _OUTSIDE_METADATA = (
 )
 """Methods that may act on a node's memory, Raft itself, other regions or other servers, which check no lease."""
 _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conflicts/")
-"""In a `strong` bucket, other regions carry these out too."""
+"""Methods that other regions also execute if the bucket is strongly consistent."""
 V = TypeVar("V")
 
 LOOK_SECONDS_MIN = 0.02
@@ -95,7 +95,7 @@ class StepExecutor:
                 _log.warning("a shard may still accept a call from an earlier job runner", job=job_name(self._job.id))
 
     async def perform(self, task: Task) -> None:
-        """Returns once the step has ended, and that is recorded. Raises Conflict job.fenced."""
+        """Executes a step until its end is recorded. Raises Conflict job.fenced."""
         entry = self.entries.get(task.path)
         if entry is None:
             self._number += 1
@@ -192,7 +192,7 @@ class StepExecutor:
         return replace(entry, job=job)
 
     def _normalize_arguments(self, task: Task) -> dict[str, str]:
-        """Returns a job's arguments as its row holds them. "2h ago" counts from the run's start, in every attempt."""
+        """Returns a job's arguments in their stored form. In every attempt, "2h ago" counts from the run's start."""
         return normalized(task.step.verb, task.arguments, stamp_ms(self._row.created))
 
     async def _find_started_job(self, task: Task) -> JobId | None:

@@ -22,7 +22,7 @@ from dwd.meta.core.fencing import Fence
 
 RUNS_KEPT = 100
 ORDER_MS = 600_000
-"""An order that no live job names is removed after this long."""
+"""A run request that no active job refers to is removed after this long."""
 
 
 @frozen
@@ -59,7 +59,7 @@ class Journal:
         self.steps = context.records("runbook.step", Entry)
 
     async def start(self, run: Run, secrets: Mapping[str, str]) -> JobId:
-        """Writes an order, and starts the job that carries it out."""
+        """Stores the run request, and starts the job that executes it."""
         context, order = self._context, chance.token_hex(8)
         await self.orders.put(order, run, secret=packed(secrets))
         arguments = {"runbook": run.runbook, "order": order}
@@ -92,7 +92,7 @@ class Journal:
         )
 
     async def amend(self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None) -> Entry:
-        """Changes a step that people and the runner may write at the same time."""
+        """Updates a step's record atomically, because operators and the runner may write it concurrently."""
 
         def changed(entry: Entry | None) -> Entry:
             if entry is None:

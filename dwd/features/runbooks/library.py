@@ -39,7 +39,7 @@ async def load(context: RunbookContext, source: str) -> Runbook:
 
 
 def require_known_spellings(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
-    """Raises Conflict while dwd 1.1 may take the run over, and could not read its source or the kept parameters."""
+    """Raises Conflict if a dwd 1.1 node could take over the run but could not parse its source or parameters."""
     places = [f"the value on line {line}" for line in runbook.new_spellings]
     booleans = (
         parameter.name

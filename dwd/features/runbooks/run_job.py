@@ -1,6 +1,6 @@
 """The job `runbook.run`. Its arguments are `runbook` and either an `order` or the parameters of a shipped runbook.
 
-Whose rights a run has is taken from the job's row, which the admin API wrote, and never from an argument.
+A run acts as the identity in the job's row, which the admin API wrote. Arguments never decide its permissions.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ OUTCOME_BYTES_MAX = 2_000
 
 
 class RunbookKind:
-    """Implements `JobKind`. It mostly waits, so a runner must not count it among the jobs that it runs at once."""
+    """The job kind that executes runbooks. It mostly waits, so it must not count toward the concurrent job limit."""
 
     name = JOB_KIND
 
@@ -140,7 +140,7 @@ async def _drive(job: RunningJob, interpreter: Interpreter, executor: StepExecut
     try:
         async with asyncio.TaskGroup() as group:
             while True:
-                # Both are looked at in one instant: a step that ends during the turn must not be begun again.
+                # Snapshot both together, so that a step that ends during the turn is not started again.
                 working, entries = (
                     {path: running for path, running in working.items() if not running.done()},
                     {**executor.entries},

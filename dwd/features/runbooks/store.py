@@ -40,7 +40,7 @@ class RunbookStore:
         return record.value.source if record else source_of(name)
 
     async def check(self, name: str, source: str, stored: Mapping[str, str]) -> None:
-        """Raises InvalidArgument or Conflict unless the runbook can join those that are stored."""
+        """Raises InvalidArgument or Conflict unless the runbook can be added to the `stored` runbooks."""
         if self._context.meta.version(CONTROL_GROUP) < VERSION:
             raise too_early("storing a runbook", VERSION)
         if name in shipped() or name == "runs":  # the console has /ui/runbooks/runs

@@ -1,4 +1,4 @@
-"""Says which work has to wait for an error budget."""
+"""Decides which work must wait while an error budget is low."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.features.slo.reader import SloReader
 from dwd.meta.client import MetaClient
 
 RISKY_JOBS = frozenset({"bucket.profile", "shard.merge"})
-"""Splits and moves of shards are not among them: they relieve overload, and drains need them."""
+"""The job kinds that wait. Shard splits and moves do not, because they relieve overload and drains need them."""
 
 
 class Admission:

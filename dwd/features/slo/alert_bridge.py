@@ -10,7 +10,7 @@ WHY_CHARACTERS_MAX = 200
 
 
 def exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
-    """Returns the maintenance windows of the whole cluster, by name. One with matchers only mutes some alerts."""
+    """Returns the cluster-wide maintenance windows by name. Windows with matchers only mute alerts, and are skipped."""
     return {
         window.name: Exclusion(
             start=window.starts_unix_ms // 1000,

@@ -41,7 +41,7 @@ class Catalogue:
         self._records = Records("slo.objectives", Applied, meta=meta, clock=clock)
 
     def known(self) -> tuple[Objective, ...]:
-        """Returns the objectives as this node's copy of control has them."""
+        """Returns the objectives from the local control group replica."""
         view = self._meta.view
         applied = (objective for record in self._records.known(view) for objective in record.value.objectives)
         return in_force(TIER.of(view.topology()), applied)
@@ -52,7 +52,7 @@ class Catalogue:
         return in_force(TIER.of(self._meta.view.topology()), record.value.objectives if record else ())
 
     async def apply(self, objectives: tuple[Objective, ...], *, by: str, dry_run: bool) -> Difference:
-        """Replaces all applied objectives. Raises NotFound for a bucket, Conflict, and what proposing raises."""
+        """Replaces all applied objectives. Raises NotFound for an unknown bucket, Conflict, or proposal errors."""
         deadline = self._clock.monotonic() + CALL_SECONDS
         for bucket in sorted({objective.bucket for objective in objectives if objective.bucket}):
             if (await self._meta.read(GetBucket(name=bucket), deadline=deadline)).bucket is None:

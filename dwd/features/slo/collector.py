@@ -32,11 +32,12 @@ SAMPLE_SECONDS_MAX = 10
 BURNING_SECONDS = 5.0
 BUSY_SECONDS = 60.0
 QUIET_SECONDS = 3_600.0
-"""The ages at which a batch is sealed: BURNING if it misses a target, BUSY if it has requests, and QUIET if it has only
-good time.
+"""The ages at which a batch is closed for sending.
+
+BURNING applies if it misses a target, BUSY if it has requests, and QUIET if it has only time without violations.
 """
 BURNING_BATCHES_PER_SECOND = 20
-"""The nodes of a large cluster wait longer, so that together they send no more than this."""
+"""The cluster-wide rate limit for batches that miss a target. Nodes of a larger cluster send less often."""
 CELLS_MAX = 250
 
 
@@ -47,9 +48,9 @@ class Sampler(Protocol):
 
 
 class Collector:
-    """Worker "slo.count". `on_sealed` is called whenever the spool has got a batch.
+    """The worker that batches SLO counts. It calls `on_sealed` whenever it adds a batch to the spool.
 
-    `quiet_at` returns when the node was last found quiet. What a sample finds is not charged to the time before that.
+    `quiet_at` returns when the node was last seen idle. A bad sample does not count against the time before that.
     """
 
     name = "slo.count"
@@ -78,7 +79,7 @@ class Collector:
 
     @property
     def quiet_seconds(self) -> float:
-        """Replication lag and maintenance windows change with time alone."""
+        """How long the worker may sleep while idle. Replication lag and maintenance windows need constant polling."""
         must_poll = self._batch.telling or self._view.federation() is not None or any(self._maintenance())
         return 0.0 if must_poll else SAMPLE_SECONDS_MAX - TICK_SECONDS
 
@@ -142,7 +143,7 @@ class Collector:
         age = self._clock.monotonic() - self._sealed_at
         if len(self._batch) >= CELLS_MAX or age >= (BUSY_SECONDS if self._batch.telling else QUIET_SECONDS):
             return True
-        # While earlier batches wait, control does not answer. Hurrying would only make more files.
+        # Unsent batches mean that the control group is unreachable, so closing early would only add files.
         hurry = age >= burning_seconds(nodes) and not self._spool
         return hurry and self._batch.burns({objective.series: objective.allowed for objective in self.meter.objectives})
 
@@ -171,5 +172,5 @@ class Sender:
 
 
 def burning_seconds(nodes: int) -> float:
-    """Returns how long a node keeps a batch that misses a target, in a cluster of so many nodes."""
+    """Returns how long a node waits before sending a batch that misses a target, for this cluster size."""
     return max(BURNING_SECONDS, nodes / BURNING_BATCHES_PER_SECOND)

@@ -1,4 +1,4 @@
-"""Fills `${{ expression }}` into texts and values. Everything here raises InvalidArgument runbook.expression."""
+"""Renders `${{ expression }}` templates in texts and values. Errors are InvalidArgument runbook.expression."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.base.errors import InvalidArgument
 
 FILLED_BYTES_MAX = 8 * 1024
 _BOLD = re.compile(r"(`[^`]*`)|\*\*(?=[\w\0`])((?:[^*]|\*(?!\*))+)(?<!\s)\*\*")
-"""Matches code, which stays, or bold words. The stars of a pattern such as logs/**/a are neither."""
+"""Matches inline code, which is left unchanged, or bold text. It does not match globs such as logs/**/a."""
 Variables = Mapping[str, Any]
 
 
@@ -36,7 +36,7 @@ def pieces(text: str) -> list[str]:
 
 
 def sole_expression(text: str) -> str:
-    """Returns the expression that is the whole text, or nothing."""
+    """Returns the expression if the text consists of exactly one, and "" otherwise."""
     match pieces(text.strip()):
         case ["", expression, ""]:
             return expression
@@ -45,7 +45,7 @@ def sole_expression(text: str) -> str:
 
 
 def references(expression: str) -> frozenset[tuple[str, str]]:
-    """Returns the variables of an expression, each with the field that is taken of it."""
+    """Returns the (variable, field) pairs that an expression uses."""
     from dwd.features.runbooks.core import cel  # noqa: PLC0415 - slow to load
 
     return cel.references(expression)
@@ -103,7 +103,7 @@ def _render_parts(parts: list[str], variables: Variables) -> str:
 
 
 def as_text(value: Any) -> str:
-    """Writes a value for people, and for the arguments of jobs."""
+    """Formats a value for display, or as a job argument."""
     if isinstance(value, list):
         return ", ".join(map(as_text, value))
     return value if isinstance(value, str) else json.dumps(value)

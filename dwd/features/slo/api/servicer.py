@@ -1,4 +1,4 @@
-"""The Slos service, with objectives, budgets and explanations as messages."""
+"""Implements the Slos gRPC service, and converts objectives, budgets and explanations to messages."""
 
 from __future__ import annotations
 
