@@ -74,7 +74,7 @@ class Journal:
         return job
 
     async def require_role(self, role: Role, row: JobRow) -> None:
-        """Raises PermissionDenied below the starter's role: resuming and cancelling act with the starter's rights."""
+        """Raises PermissionDenied if `role` is below that of the run's starter, whose rights resume and cancel use."""
         if role is Role.ADMIN:
             return
         record = await self.runs.find(key_of(row.job))

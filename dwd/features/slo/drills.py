@@ -21,7 +21,7 @@ from dwd.meta.core.control.slo_counters.table import VERSION
 
 
 class Figure(Protocol):
-    """A drill's RTO or RPO. `seconds` is None where the drill did not get so far."""
+    """A drill's RTO or RPO. `seconds` is None if the drill ended before measuring it."""
 
     @property
     def seconds(self) -> float | None: ...
@@ -55,10 +55,10 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
 
 
 class LatencyCheck:
-    """Judges the latency since a drill began, without waiting for the long window of an alert.
+    """Checks the latency since a drill began, without waiting for an alert's long window.
 
-    Requests are counted by the minute, up to a tick late, so the first minute holds earlier ones too. Its counts are
-    noted once the nodes have had time to report those, and only what is added later is judged.
+    Requests are counted by the minute, up to a tick late, so the first minute includes requests from before the drill.
+    Once the nodes have had time to report those, the counts become a baseline. Only later additions are checked.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock, began_unix_ms: int) -> None:

@@ -1,4 +1,4 @@
-"""Service level objectives in a configuration file. Those of the customer tier are not listed."""
+"""Reads and applies SLOs in a configuration file. The customer tier's default objectives are not listed."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ class MonthlyReports:
         return await asyncio.to_thread(from_json, Report, page.records[0].body), page.records[0].revision
 
     async def report(self, name: str) -> Report:
-        """Returns the stored report of a month, or one made of the counts. Raises InvalidArgument, NotFound."""
+        """Returns a month's stored report, or builds it from the counts. Raises InvalidArgument or NotFound."""
         now = self._reader.now
         month = month_named(name, now, self._reader.zone)
         stored, _ = await self.stored(month)

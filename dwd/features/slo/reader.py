@@ -64,7 +64,7 @@ class SloReader:
         return await self.standings(self.catalogue.known(), self.rolling())
 
     async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
-        """Returns the counts of the objectives of requests over the spans of `dwd.features.slo.core.burns.spans_of`."""
+        """Returns the request-based objectives' counts before and after `since` (see `core.burns.spans_of`)."""
         objectives = [slo for slo in self.catalogue.known() if slo.unit is Unit.REQUESTS]
         query = SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_around(since, self.now, skipped))
         pairs = zip(objectives, (await self.read(query)).series, strict=True)
@@ -97,7 +97,7 @@ class SloReader:
         return tuple(span for span in self._windows().values() if span.start < period.end and period.start < span.end)
 
     async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
-        """Adds the windows that have begun to the log. Writes only what is new. Raises what proposing raises."""
+        """Records the maintenance windows that have begun, and writes only after a change. Raises proposal errors."""
         known, begun = self._windows(), {name: span for name, span in windows.items() if span.start <= self.now}
         if any(known.get(name) != span for name, span in begun.items()):
             latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]

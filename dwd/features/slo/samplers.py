@@ -1,4 +1,4 @@
-"""Samples the time-based indicators, exposure and replication lag, from local memory."""
+"""Samples the time-based indicators from local memory: exposure (reduced redundancy) and replication lag."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _TICK_SECONDS = 1.0
 class Samplers:
     """Implements `Sampler`. `blocks` returns the block counts of the shards that this node leads.
 
-    `uncounted` names the shards not yet counted. What their first count finds is charged from the election on.
+    `uncounted` returns the shards not yet counted. Degraded blocks in a first count are backdated to the election.
     """
 
     def __init__(

@@ -1,11 +1,11 @@
-"""Keeps a node's batches on its disk until control has them.
+"""Stores a node's SLO batches on disk until the control group has them.
 
     slo/STREAM.SEQUENCE   one batch as JSON; the file of the batch that is still being filled is replaced as it grows
 
 Each start of the daemon begins a new stream. It sends the files of earlier streams first, as they are.
 
-Invariant: a batch does not change once it is sealed. Control knows a batch by its stream and its number, so a file
-that outlives its sending is not counted again.
+Invariant: a batch does not change once it is sealed. The control group deduplicates by stream and number, so a file
+that remains after it was sent is not counted again.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _log = structlog.get_logger("dwd.slo")
 
 @frozen
 class Spooled:
-    """What a file holds. It may only gain fields, and those need defaults."""
+    """The contents of a spool file. This type may only gain fields, and those need defaults."""
 
     batch: AddTallies
     format: int = 1
@@ -67,7 +67,7 @@ class Spool:
         self._sequence = 1
         self._failing = False
         self._writing = threading.Lock()
-        """A write goes on in its thread when its caller is cancelled."""
+        """Serializes writes, because a write continues on its thread after its caller is canceled."""
 
     def __len__(self) -> int:
         return len(self._sealed)
@@ -98,11 +98,11 @@ class Spool:
             await self.remove(self.oldest(), dropped="overflow")
 
     def oldest(self) -> AddTallies:
-        """Returns the sealed batch that is to be sent next. There has to be one."""
+        """Returns the next batch to send. The spool must not be empty."""
         return from_json(Spooled, self._sealed[0].content).batch
 
     async def remove(self, batch: AddTallies, *, dropped: str = "") -> None:
-        """Forgets the oldest batch, if it is still this one. `dropped` says why control does not have it."""
+        """Removes `batch` if it is still the oldest. `dropped` gives the reason if it was not delivered."""
         if not self._sealed or self._sealed[0].name != _format_name(batch):
             return
         gone = self._sealed.popleft()

@@ -70,7 +70,7 @@ class BudgetWatch:
 
     @property
     def quiet_seconds(self) -> float:
-        """Without new counts, the windows move only on the minute."""
+        """How long the worker may sleep while idle. Without new counts, the budgets change only once a minute."""
         return 0.0 if self._maintenance() else 60 - self._reader.now % 60
 
     async def work(self) -> Progress:
@@ -80,7 +80,7 @@ class BudgetWatch:
         try:
             standings = await self._reader.current() if leads or self._admission.binds else ()
         except BaseException:
-            self._exported = ()  # old figures would pass for present ones
+            self._exported = ()  # stale values must not be exported as current
             raise
         self._exported = standings if leads else ()
         self._hold(bool(self._admission.blocker(standings)))

@@ -1,4 +1,4 @@
-"""Gathers what one node counts, minute by minute, until it goes to control as one batch."""
+"""Accumulates one node's SLO counts by minute, until they are sent to the control group as one batch."""
 
 from __future__ import annotations
 

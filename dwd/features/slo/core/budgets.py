@@ -26,7 +26,7 @@ _HEARD_WINDOW = "6h"
 
 
 class Pair(NamedTuple):
-    """A budget burns while both windows are above the rate. The short one ends the alert soon after the trouble."""
+    """A long and a short window that must both exceed `rate`. The short window ends the alert soon after recovery."""
 
     long: str
     short: str
@@ -51,12 +51,12 @@ class BudgetStatus:
     objective: Objective
     counts: TallySum
     budget_left: float | None = None
-    """A share; it is below 0 where the budget is overspent."""
+    """The remaining fraction of the budget. It is negative if the budget is overspent."""
     budget_seconds: float | None = None
     """The total budget. It is None for drills, whose budget is not measured in time."""
     burn: dict[str, float] = field(default_factory=dict)
     unmeasured_seconds: int = 0
-    """Time that no node has reported. It is set only for exposure, which every running node counts."""
+    """Time that no node has reported. It is set only for exposure (reduced redundancy), which all nodes count."""
 
     @property
     def attained(self) -> float | None:
@@ -70,13 +70,13 @@ class BudgetStatus:
 
     @property
     def sustained(self) -> Mapping[str, float]:
-        """The lesser rate of each pair whose windows both have data."""
+        """For each pair of windows that both have data, the lower of the two burn rates."""
         pairs = {name: pair for name, pair in PAIRS.items() if pair.long in self.burn and pair.short in self.burn}
         return {name: min(self.burn[pair.long], self.burn[pair.short]) for name, pair in pairs.items()}
 
     @property
     def burning(self) -> tuple[str, ...]:
-        """The pairs that are above their rates."""
+        """The names of the window pairs whose burn rate exceeds their threshold."""
         return tuple(name for name, rate in self.sustained.items() if rate > PAIRS[name].rate)
 
     @property
@@ -89,7 +89,7 @@ class BudgetStatus:
 
 
 def below_target(standings: Iterable[BudgetStatus]) -> str:
-    """Says why objectives that miss their targets so far have budget left. It is empty where there are none."""
+    """Explains why some objectives are below target but still have budget left. Returns "" if there are none."""
     names = [
         status.objective.name
         for status in standings
@@ -107,7 +107,7 @@ def unmeasured(standings: Iterable[BudgetStatus]) -> str:
 
 
 def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:
-    """Returns what `budget_status` needs: the period, and while it runs the windows."""
+    """Returns the time spans that `budget_status` needs: the period and, until it ends, the burn rate windows."""
     whole = TallySpan(width=QUARTER, start=period.start, end=period.end)
     return (whole,) if period.end <= now else (whole, *(_build_window(seconds, now) for seconds in WINDOWS.values()))
 
@@ -124,7 +124,7 @@ def budget_status(objective: Objective, found: SeriesSums, period: Period, now: 
     measured = counts.total
     if objective.unit is Unit.REQUESTS:
         measured = max(1, min(now, period.end) - max(period.start, found.since))
-    # A month that is over has the budget of its measured part, so that its budget and its target give one verdict.
+    # A finished month's budget covers only its measured time, so that the budget and the target agree.
     budget = objective.allowed * (measured if period.end <= now else period.end - period.start)
     left = round(1 - share * measured / budget, 9)
     return BudgetStatus(objective=objective, counts=counts, budget_left=left, budget_seconds=budget, burn=burn)
@@ -142,7 +142,7 @@ def _compute_burn_rates(objective: Objective, recent: Mapping[str, TallySum], si
     for name, counts in recent.items():
         length = now - _build_window(WINDOWS[name], now).start
         if objective.unit is Unit.SECONDS:
-            # Nodes tell of bad seconds at once, and of good ones each hour. So a silent short window was good.
+            # Nodes report bad seconds at once and good ones hourly, so a short window without data was good.
             if counts.total or recent[_HEARD_WINDOW].total:
                 rates[name] = counts.bad / length / objective.allowed
         elif counts.total:

@@ -40,7 +40,7 @@ def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySp
 
 
 def breach(burns: Iterable[Burn]) -> str:
-    """Returns why the work must not go on, or nothing."""
+    """Returns the reason to stop the upgrade or drill, or "" if there is none."""
     for burn in burns:
         objective, before, since = burn.objective, burn.before, burn.since
         if since.bad < BAD_MIN or (objective.indicator is Indicator.LATENCY and before.total < BEFORE_MIN):

@@ -48,7 +48,7 @@ class Day:
 
 @frozen
 class Explanation:
-    """Consumers and episodes are the largest first. A second can have several causes, and then counts for each."""
+    """Lists what consumed a budget, largest first. A bad second with several causes counts for each of them."""
 
     standing: BudgetStatus
     nodes: tuple[Consumer, ...] = ()
@@ -68,7 +68,7 @@ def explained(standing: BudgetStatus, found: TallyRowsAnswer, period: Period, no
 
     def consumers(dimension: Dimension) -> tuple[Consumer, ...]:
         named = [Consumer(name=cause.name, bad=cause.bad) for cause in found.causes if cause.dimension is dimension]
-        # A bad second need not concern any bucket or node, so what is left over is nobody's.
+        # A bad second need not concern any bucket or node, so the remainder is not attributed.
         rest = 0 if standing.objective.unit is Unit.SECONDS else bad - sum(cause.bad for cause in named)
         return (*named, Consumer(name=OTHER, bad=rest)) if named and rest > 0 else tuple(named)
 
@@ -86,7 +86,7 @@ def explained(standing: BudgetStatus, found: TallyRowsAnswer, period: Period, no
 
 
 def with_event(episode: Episode, events: Iterable[EventRow]) -> Episode:
-    """Adds the event that is nearest to the episode's first minute. A warning goes before any other event."""
+    """Links the event nearest to the episode's first minute. Warnings take precedence over other events."""
 
     def distance(event: EventRow) -> float:
         return max(episode.start - event.unix_ms / 1000, event.unix_ms / 1000 - episode.start - MINUTE, 0)

@@ -59,7 +59,7 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
 
 @frozen(kw_only=False)
 class _Part:
-    """A node of the YAML parser, with the key that it stands under."""
+    """A YAML node, with the key under which it appears."""
 
     node: Any
     key: str

@@ -14,7 +14,10 @@ IN_BUDGET = "in budget"
 
 @frozen
 class Report:
-    """`made` is in Unix seconds. `edition` is 0 unless the report is stored, and rises when late counts change it."""
+    """A monthly SLO report, generated at `made` in Unix seconds.
+
+    `edition` is 0 until the report is stored, and rises when late counts change it.
+    """
 
     cluster: str
     period: Period
