@@ -14,7 +14,7 @@ from dwd.features.sql.core.typed_values import LIST, typed_value
 from dwd.pb.admin.v1 import sql_pb2 as pb
 
 VALUES_MAX = 10_000
-"""Parameters and the items of their lists are read in one turn of the event loop."""
+"""The most parameter values, including list items. They are parsed without yielding to the event loop."""
 _ENCODINGS = (Encoding.JSON, Encoding.CSV, Encoding.ARROW)
 
 
@@ -40,7 +40,7 @@ def statement_of(request: pb.RunQueryRequest) -> Statement:
 
 
 def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
-    """Yields one message, or several for a batch that is too large for one."""
+    """Converts a part of a result to replies. A large batch is split over several messages."""
     match part:
         case Head():
             yield pb.RunQueryReply(

@@ -19,11 +19,11 @@ class Column:
 
 @frozen
 class Head:
-    """The statement was accepted. Progress may come before it, and rows never do."""
+    """Describes the result of an accepted statement. Progress may precede it, but rows never do."""
 
     columns: tuple[Column, ...]
     parameters: tuple[Column, ...] = ()
-    """The parameters that the text names. A type is empty, or PostgreSQL's name of one that was inferred."""
+    """The statement's parameters. Each type is the inferred PostgreSQL type, or empty."""
 
 
 @frozen
@@ -52,7 +52,7 @@ class Summary:
     seconds: float
     plan: str = ""
     notices: tuple[str, ...] = ()
-    """What was guessed about the files, and which option changes it."""
+    """Notes on what was guessed about the files, and on the options that override each guess."""
 
 
 Part: TypeAlias = Head | Batch | Progress | Summary

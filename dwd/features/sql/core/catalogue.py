@@ -33,7 +33,7 @@ class View:
     """"parquet", "csv" or "json"."""
     options: tuple[tuple[str, Option], ...] = ()
     columns: tuple[Column, ...] = ()
-    """The columns that its files had when it was made. Clients that browse the catalogue show them."""
+    """The columns that the files had when the view was created. Clients that browse the catalog show them."""
     comment: str = ""
 
 

@@ -1,4 +1,4 @@
-"""Turns the bytes of a text file into UTF-8. A code page is never guessed, because most bytes are valid in each."""
+"""Converts text files to UTF-8. Code pages are never guessed, because most bytes are valid in all of them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NAMES = (
     *("mac-roman", "koi8-r", "koi8-u", "shift_jis", "euc_jp", "euc_kr", "gb2312", "gbk", "gb18030", "big5"),
 )
 _DECODERS = {codec.name: codec.incrementaldecoder for codec in map(codecs.lookup, _NAMES)}
-"""They are loaded here, because a worker can import nothing."""
+"""The decoders, loaded in advance because a sandboxed worker cannot import modules."""
 _WITHOUT_MARK = {"utf-8-sig": "utf-8", "utf-16": "utf-16-le", "utf-32": "utf-32-le"}
 _MARKS = {"\ufeff".encode(name): name for name in ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")}
 _ZERO_BYTES = {"utf-16-le": re.compile(rb"(?:[^\0]\0){2}"), "utf-16-be": re.compile(rb"(?:\0[^\0]){2}")}
@@ -31,7 +31,7 @@ def codec_named(name: str) -> str | None:
         canonical = codecs.lookup(name).name
     except (LookupError, ValueError, OSError):
         return None
-    if canonical == "iso8859-1":  # as in browsers: where the two differ, it has only control characters
+    if canonical == "iso8859-1":  # as in browsers: cp1252 replaces only its control characters
         return "cp1252"
     return canonical if canonical in _DECODERS else None
 
@@ -39,7 +39,7 @@ def codec_named(name: str) -> str | None:
 def decoded(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool) -> Iterator[bytes]:
     """Yields the text without its byte order mark. Raises sql.invalid_file.
 
-    DuckDB validates UTF-8 itself. So only the first chunk of it is checked here, and none if `lenient` is set.
+    DuckDB validates UTF-8 itself. So only a UTF-8 file's first chunk is checked here, and none with `lenient`.
     """
     first = next(chunks, b"")
     mark = next(filter(first.startswith, _MARKS), b"")

@@ -1,6 +1,6 @@
 """The errors of SQL, and the SQLSTATE of every error that can end a query.
 
-Invariants: a message tells of the caller's own text and data. It never holds a local path, a stack trace or rewritten
+Invariants: a message covers the caller's own query and data. It never holds a local path, a stack trace or rewritten
 SQL. It may quote a value, so only the caller gets it: it is neither logged nor recorded.
 Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
 """
@@ -107,7 +107,7 @@ class Failure(Enum):
     INTERNAL = (INTERNAL_STATE, Unavailable, "report this bug with the query text")
 
     def __new__(cls, *_: object) -> Failure:
-        # Members get numbers, so that two with the same facts do not become one.
+        # Members get numbers, so that two with equal attributes do not become aliases.
         member = object.__new__(cls)
         member._value_ = len(cls.__members__)
         return member
@@ -122,7 +122,7 @@ class Failure(Enum):
         return f"sql.{self.name.lower()}"
 
     def error(self, message: str, *, hint: str = "", position: int = 0) -> DwError:
-        """Returns the error to raise. `position` counts the characters of the caller's text from 1; 0 is nowhere."""
+        """Builds the error to raise. `position` is a 1-based character offset in the query, or 0 for none."""
         fields: dict[str, FieldValue] = {"sqlstate": self.state, **({"position": position} if position else {})}
         return self.kind(self.code, message, hint=hint or self.hint, **fields)
 
@@ -162,7 +162,7 @@ def out_of_memory(memory_bytes: int) -> DwError:
 
 
 def sqlstate(error: DwError) -> str:
-    """Returns the SQLSTATE of any error: that of its field `sqlstate`, else of its code, else of its class."""
+    """Returns any error's SQLSTATE, from its `sqlstate` field, or else its code, or else its class."""
     own = error.fields.get("sqlstate")
     if isinstance(own, str) and len(own) == len(INTERNAL_STATE) and own.isascii() and own.isalnum():
         return own
@@ -183,6 +183,6 @@ def stale_table(table: str, verb: str) -> Unavailable:
 
 
 def silent(nodes: Sequence[str]) -> Unavailable:
-    """Returns the error for rows on unreachable nodes. A partial sum would look like one over all nodes."""
+    """Returns the error for rows on unreachable nodes. A partial result would be mistaken for a complete one."""
     hint = f"start those nodes, or exclude their rows: add node <> '{nodes[0]}'"
     return Unavailable("sql.node_silent", f"some rows are stored on unreachable nodes: {first_few(nodes)}", hint=hint)

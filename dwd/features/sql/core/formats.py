@@ -1,4 +1,4 @@
-"""The formats of files, and how a key tells its format."""
+"""Defines the supported file formats, and detects a format from a key's suffix."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SUFFIXES = {
 
 
 def format_named(name: str) -> Format | None:
-    """Returns the format of this name, in any case."""
+    """Returns the format with this case-insensitive name, or None."""
     return next((form for form in Format if form == name.lower()), None)
 
 

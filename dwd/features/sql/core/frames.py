@@ -25,12 +25,12 @@ HEADER = struct.Struct("!BII")
 RANGE = struct.Struct("!QI")
 """The offset and the length of a read. The path follows."""
 COMMAND = struct.Struct("!?Q")
-"""From the daemon to the template: whether to fork a worker or to end it, and its number."""
+"""A command to the template process that forks workers: whether to fork or end a worker, and its number."""
 
 LANES = 8
 RANGE_BYTES_MAX = 4 * MIB
 BATCH_BYTES_MAX = 128 * MIB
-"""Only a single large row comes near it."""
+"""The size limit of a batch. Only a single very large row comes close to it."""
 NOTICES_MAX, NOTICE_CHARACTERS_MAX = 10, 1500
 FRACTION_WHOLE = 1_000_000
 
@@ -43,22 +43,22 @@ class Kind(IntEnum):
     FINDINGS = 3
     HEAD = 4
     BATCH = 5
-    """Its number counts its rows."""
+    """A batch of rows. The frame's number is the row count."""
     FRACTION = 6
-    """Its number says how far the query has come, out of FRACTION_WHOLE."""
+    """A progress report. The frame's number is the progress, out of FRACTION_WHOLE."""
     DONE = 7
-    """Its payload is the plan, if one was asked for."""
+    """The query has finished. The payload is the plan, if it was requested."""
     FAILED = 8
     FIND = 9
     READ = 10
     SCAN = 11
-    """Opens a scan. The number of the reply names it."""
+    """Opens a scan. The reply's number identifies the scan."""
     NEXT = 12
-    """Asks for the next page of the scan with its number."""
+    """Requests the next page of the scan that the frame's number identifies."""
     REPLY = 13
     EXHAUSTED = 14
     NOTICE = 15
-    """Its payload is a text for the summary."""
+    """A notice for the query's summary. The payload is its text."""
 
 
 LINE_BYTES_MAX = {
@@ -128,4 +128,4 @@ class Failed:
     hint: str
     fields: dict[str, FieldValue]
     origin: str = ""
-    """Where a bug showed itself. It is for the daemon's log, and never for the caller."""
+    """Where an internal error occurred. This goes to the daemon's log, never to the caller."""

@@ -45,11 +45,11 @@ class Glob:
     prefix: str
     """All that comes before the first wildcard."""
     rest: Pattern | None = None
-    """What follows the prefix in a key that matches. Without it, the prefix is the one key."""
+    """Matches the part of a key after the prefix. If None, the prefix is the exact key."""
     deep: bool = False
-    """A slash may follow the prefix."""
+    """Whether matching keys may contain a slash after the prefix."""
     named: Pattern | None = None
-    """The hidden names that the pattern asks for."""
+    """Matches the hidden names that the pattern explicitly requests."""
 
     def matches(self, key: str) -> bool:
         """Returns whether a key that starts with the prefix matches. Folder markers never do."""

@@ -1,9 +1,9 @@
-"""Delays the queries of whoever fails too often. Probing takes thousands of failures, and a typo takes one.
+"""Delays the queries of callers who fail too often. Probing for injection takes thousands of failures; a typo, one.
 
 Each failure adds to a score of its user and of its address, and scores fall with time. Above the allowed score,
 queries start one at a time, and the pause between them doubles with each further failure.
 
-Invariants: an address delays only users whose own score is above TYPOS, so a typo costs nothing beside an attacker.
+Invariants: an address delays only users whose own score is above TYPOS, so an attacker's neighbors can make typos.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TYPOS = 3
 PAUSE_SECONDS_MIN = 0.1
 PAUSE_SECONDS_MAX = 10.0
 EXCESS_MAX = 30
-"""A score rises no further above what is allowed, so every penalty ends five minutes after the last failure."""
+"""The most that a score can exceed its limit, so every penalty ends within five minutes of the last failure."""
 SCORES_MAX = 10_000
 """Above this many scores, the least recently raised one is dropped."""
 
@@ -28,9 +28,9 @@ SCORES_MAX = 10_000
 @dataclass(slots=True, kw_only=True)
 class _Score:
     zero_at: float
-    """When it will have fallen to nothing."""
+    """When the score will have decayed to zero."""
     started_at: float
-    """When the last query failed or was given its start."""
+    """When the last query failed, or was scheduled to start."""
 
     def value(self, now: float) -> float:
         return max(0.0, self.zero_at - now) / FORGIVEN_SECONDS

@@ -1,4 +1,4 @@
-"""Sets of values as sorted ranges of bytes. A text stands as its UTF-8, and a time as eight bytes."""
+"""Represents sets of values as sorted byte ranges. Text is encoded as UTF-8, and a time as eight bytes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.meta.core.shard.ranges import LAST, successor
 
 
 class Range(NamedTuple):
-    """The values from `first` up to, but without, `end`."""
+    """The half-open range [first, end)."""
 
     first: bytes
     end: bytes
@@ -33,7 +33,7 @@ class Range(NamedTuple):
 
 
 Ranges: TypeAlias = tuple[Range, ...]
-"""They are sorted, none is empty, and no two touch."""
+"""Sorted, non-empty ranges that neither overlap nor touch."""
 ALL: Ranges = (Range(b"", LAST),)
 
 
@@ -46,12 +46,12 @@ def beginning(prefix: bytes) -> Range:
 
 
 def time_value(unix_ms: int) -> bytes:
-    """Rows have times from 1970 on, and before UNIX_MS_MAX."""
+    """Encodes a time as eight bytes, clamped to between 0 and UNIX_MS_MAX, where all rows' times lie."""
     return min(max(unix_ms, 0), UNIX_MS_MAX).to_bytes(8)
 
 
 def time_of(value: bytes) -> int:
-    """Inverts `time_value`, and makes a time of any other bytes."""
+    """Decodes the output of `time_value`. Any other bytes are padded or clamped to a valid time."""
     return min(int.from_bytes(value[:8].ljust(8, b"\0")), UNIX_MS_MAX)
 
 

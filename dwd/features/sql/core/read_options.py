@@ -16,7 +16,7 @@ Options = Mapping[str, Any]
 
 @frozen(kw_only=False)
 class _Kind:
-    """What an option takes. `convert` returns the value for DuckDB, or None for one that does not fit."""
+    """An option's type. `convert` returns the value for DuckDB, or None if the value is invalid."""
 
     allowed: str
     convert: Callable[[Value], object]

@@ -1,7 +1,7 @@
-"""What a worker asks of a system table. It travels as JSON.
+"""Defines a worker's request to scan a system table, which is sent as JSON.
 
-Invariant: a scan only narrows. It may give more rows than its filter admits, for DuckDB applies the whole condition
-again. Nothing in it grants a right.
+Invariant: a filter only narrows the scan, and nothing in a request grants access. A scan may return rows that its
+filter excludes, because DuckDB applies the whole condition again.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ BUCKET_CHARACTERS_MAX = 63
 VALUE_BYTES_MAX = KEY_BYTES_MAX + 1
 
 Case: TypeAlias = Mapping[str, Ranges]
-"""Admits the rows in which each of these columns lies in its ranges."""
+"""Matches the rows in which every listed column is within its ranges."""
 Filter: TypeAlias = tuple[Case, ...]
-"""Admits the rows that any of its cases admits."""
+"""Matches the rows that match any of its cases."""
 EVERY_ROW: Filter = ({},)
 
 
@@ -37,7 +37,7 @@ class Scan:
     columns: tuple[str, ...]
     filter: Filter = EVERY_ROW
     named: tuple[str, ...] = ()
-    """The buckets that the statement names. S3 does not tell a user which buckets of others they may list."""
+    """The buckets that the statement names. These are needed because S3 does not list other owners' buckets."""
     distinct: bool = False
     """True if the query ignores duplicate rows."""
 
@@ -50,7 +50,7 @@ class Scan:
         return allowed[0].prefix if len(allowed) == 1 and allowed[0].is_point else ""
 
     def period(self) -> tuple[int, int]:
-        """Returns the first Unix millisecond that the filter admits in `time`, and the first one after the last."""
+        """Returns the half-open range of Unix milliseconds that the filter allows in the `time` column."""
         allowed = self.ranges("time")
         return (time_of(allowed[0].first), time_of(allowed[-1].end)) if allowed else (0, 0)
 

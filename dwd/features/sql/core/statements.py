@@ -34,11 +34,11 @@ class Mode(StrEnum):
 
     RUN = "run"
     DESCRIBE = "describe"
-    """Tells the columns and the parameters. It gives no rows, and needs no values."""
+    """Returns the columns and parameters, but no rows. Parameter values are not needed."""
     EXPLAIN = "explain"
     """Gives the plan in the summary, and no rows."""
     ANALYZE = "analyze"
-    """Runs it, and gives the plan with rows and times instead of the result."""
+    """Runs the statement, and returns the plan with row counts and timings instead of the result."""
 
 
 class Encoding(StrEnum):
@@ -78,7 +78,7 @@ class CopyOptions:
 
 @frozen
 class Statement:
-    """One query. Values travel beside its text, and are never put into it."""
+    """One query. Parameter values are sent separately, and never interpolated into the text."""
 
     text: str
     parameters: Mapping[str, Value] = field(default_factory=dict, repr=False)
@@ -87,9 +87,9 @@ class Statement:
     mode: Mode = Mode.RUN
     encoding: Encoding = Encoding.JSON
     binary_columns: tuple[bool, ...] = ()
-    """For POSTGRES: which columns are binary. No entry means none, and one entry counts for all."""
+    """For POSTGRES: which columns are binary. Empty means none, and a single entry applies to all columns."""
     parameter_oids: tuple[int, ...] = ()
-    """For POSTGRES: the types that the client has declared for its first parameters. 0 leaves one open."""
+    """For POSTGRES: the types that the client declared for its first parameters. 0 means unspecified."""
     settings: Mapping[str, str] = field(default_factory=dict)
     """For POSTGRES: the settings that the session has changed."""
     cursors: tuple[str, ...] = ()
@@ -97,9 +97,9 @@ class Statement:
     copy: CopyOptions | None = None
     """For POSTGRES: each row is a CopyData message instead."""
     following: str = ""
-    """For POSTGRES: the statements behind this one in the client's text. Only the injection watch reads them."""
+    """For POSTGRES: the statements after this one in the client's text. Only injection detection reads them."""
     timeout_seconds: float | None = None
-    """It can only shorten the time that the settings allow."""
+    """The requested timeout. It can shorten the configured limit, but not extend it."""
 
     @property
     def semantics(self) -> Dialect:
@@ -109,7 +109,7 @@ class Statement:
 
 @frozen
 class Limits:
-    """What one query may use. A query that needs more fails: no result is ever cut short in silence."""
+    """The resource limits of one query. A query that exceeds them fails; results are never silently truncated."""
 
     seconds: float = 30.0
     memory_bytes: int = 512 << 20

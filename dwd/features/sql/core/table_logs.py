@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 LOG_PREFIXES = {"_delta_log/": "Delta Lake", "metadata/snap-": "Iceberg", ".hoodie/": "Hudi"}
-"""How the keys of a log begin, below the folder of its table."""
+"""Maps the key prefix of each log, relative to its table's folder, to the table format."""
 _LOG_FOLDERS = tuple(f"/{log.partition('/')[0]}/" for log in LOG_PREFIXES)
 DEPTH_MAX = 16
-"""How many folders above a pattern's prefix may be that of a table."""
+"""The most parent folders of a pattern's prefix that are searched for a table's log."""
 
 
 class TableLogs:
-    """The tables that the keys of one bucket have shown so far."""
+    """Tracks the tables discovered so far in one bucket's keys."""
 
     def __init__(self, bucket: str) -> None:
         self._bucket = bucket
@@ -31,12 +31,12 @@ class TableLogs:
                 self._tables[key[:offset]] = log
 
     def see_folder(self, folder: str) -> None:
-        """Takes a common prefix of a listing, whose keys the listing does not show."""
+        """Records a listing's common prefix if it may be a log folder, since the listing omits the keys below it."""
         if f"/{folder}".endswith(_LOG_FOLDERS):
             self._log_folders.add(folder)
 
     def to_search(self, prefix: str) -> list[str]:
-        """Returns the prefixes of logs that a listing of this prefix has not shown. It returns each one once."""
+        """Returns the possible log prefixes that a listing of `prefix` does not cover. Each is returned only once."""
         folders = [folder for folder in list(_walk_parents(prefix))[:DEPTH_MAX] if folder not in self._searched]
         self._searched.update(folders)
         return [
@@ -47,7 +47,7 @@ class TableLogs:
         ]
 
     def table_of(self, key: str) -> str:
-        """Describes the table that a data file belongs to. Returns nothing for other keys, and for the log's own."""
+        """Describes the table that a data file belongs to. Returns "" for other keys, including the log's own files."""
         for folder in _walk_parents(key) if self._tables else ():
             if (log := self._tables.get(folder)) and not key.startswith(folder + log):
                 return f"the {LOG_PREFIXES[log]} table {self._bucket}/{folder}"
